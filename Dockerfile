@@ -1,9 +1,9 @@
-# The host and its plugins on Debian without a shell, as a user that is not root:
+# Image with cluster-host and its plugins. It has no shell, and does not run as root:
 #
 #   docker build -t cluster-host .
 #   docker run --network host -v ./cluster.toml:/etc/cluster-host/cluster.toml:ro cluster-host
 #
-# Plugins of others, by an image on top of it (their glibc is at most that of Debian 12):
+# To add third-party plugins, build your own image. The plugins may need at most the glibc of Debian 12:
 #
 #   FROM cluster-host
 #   COPY libstrategy_ec2.so /usr/lib/cluster-host/plugins/
@@ -12,10 +12,10 @@ FROM rust:${RUST_VERSION}-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends make && rm -rf /var/lib/apt/lists/*
 WORKDIR /build/libcluster-rs
 COPY . .
-# The host does not look for the checkout that it was built from.
+# The program must not refer to the directory in which it was built.
 ENV CLUSTER_HOST_DIST=1
 RUN make build plugins
-# What a container writes is its user's; the image's own files are root's, and nobody else may write to plugins.
+# The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
 RUN install -d /image/usr/bin /image/usr/lib/cluster-host/plugins /image/etc/cluster-host \
     && install -d -o 65532 -g 65532 -m 700 /image/run/cluster-host /image/var/lib/cluster-host \
     && install -m 755 target/release/cluster-host /image/usr/bin/ \
@@ -27,6 +27,6 @@ COPY --from=build /image/ /
 # The socket of the daemon, and its saved state.
 ENV RUNTIME_DIRECTORY=/run/cluster-host STATE_DIRECTORY=/var/lib/cluster-host
 USER 65532:65532
-# That it answers. Whether it is ready is another question, for who routes traffic: cluster-host ready.
+# Checks that the daemon responds. To check readiness, run `cluster-host ready`.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=5s CMD ["/usr/bin/cluster-host", "topologies"]
 ENTRYPOINT ["/usr/bin/cluster-host", "run", "--config", "/etc/cluster-host/cluster.toml", "--plugins", "/usr/lib/cluster-host/plugins"]

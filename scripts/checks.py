@@ -26,7 +26,7 @@ from pathlib import Path
 CARGO = os.environ.get("CARGO", "cargo")
 OUTPUTS = Path(os.environ.get("CARGO_TARGET_DIR", "target")).absolute() / "checks"
 # Most tests wait for processes and networks, so more binaries run than there are cores.
-BINARIES_AT_ONCE = 3
+CONCURRENT_BINARIES = 3
 STEP_SECONDS_MAX = 1800
 SHOWN_LINES_MAX = 60
 
@@ -150,7 +150,7 @@ def rust_tests(mark: str) -> list[Outcome]:
         binaries = build()
     except subprocess.CalledProcessError:
         return [Outcome(failures={"build": "The errors of the compiler are above."})]
-    with ThreadPoolExecutor(BINARIES_AT_ONCE) as pool:
+    with ThreadPoolExecutor(CONCURRENT_BINARIES) as pool:
         selected = [(binary, binary.marked(mark) if mark else []) for binary in binaries]
         jobs = [pool.submit(binary.run, tests) for binary, tests in selected if tests or not mark]
         if not mark:

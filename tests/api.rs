@@ -286,10 +286,10 @@ fn explain_prints_why_a_node_is_a_member() {
     let (code, text, errors) = outcome(&alice.cli(&format!("explain {BOB}")));
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     assert!(text.contains(BOB) && text.contains("lan"), "{text}");
-    let (code, _, errors) = outcome(&alice.cli("explain nobody@127.0.0.1"));
+    let (code, _, errors) = outcome(&alice.cli("explain unknown@127.0.0.1"));
     assert_eq!(code, Some(1), "{errors}");
     for part in ["  lan  gossip, running; last report ", "members on the same host: ", BOB] {
         assert!(errors.contains(part), "{part:?} in {errors}");
     }
-    assert!(errors.contains("nobody@127.0.0.1"), "{errors}");
+    assert!(errors.contains("unknown@127.0.0.1"), "{errors}");
 }

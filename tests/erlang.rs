@@ -35,7 +35,7 @@ const COOKIE: &str = "chocolate";
 /// disconnects them too.
 const LENIENT: &[&str] = &["-kernel", "prevent_overlapping_partitions", "false"];
 
-/// What the nodes and daemons of a test share: epmd, plugins, a gossip port, and a directory for cookie files.
+/// Shared resources of a test: epmd, plugins, a gossip port, and a directory for cookie files.
 struct Site {
     epmd: Epmd,
     plugins: Plugins,

@@ -37,7 +37,7 @@ use crate::host::{BASIC, DNS, EPMD, GOSSIP, K8S, POSTGRES, Plugins};
 /// Maximum number of blocks that do not run, on all pages together.
 const NOT_RUN_MAX: usize = 20;
 /// Number of pages whose commands run at the same time.
-const PAGES_AT_ONCE: usize = 3;
+const CONCURRENT_PAGES: usize = 3;
 
 /// Returns the root of the repository.
 fn repository() -> PathBuf {
@@ -75,7 +75,7 @@ fn run_pages(pages: Vec<Page>) {
     let queue = Mutex::new(pages);
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
-        for _ in 0..PAGES_AT_ONCE {
+        for _ in 0..CONCURRENT_PAGES {
             scope.spawn(|| {
                 loop {
                     let next = queue.lock().unwrap().pop();

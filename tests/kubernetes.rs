@@ -5,8 +5,8 @@ mod access;
 mod cluster;
 #[path = "doctor/kubernetes.rs"]
 mod doctor;
-mod mistakes;
 mod operations;
+mod options;
 mod outages;
 mod relay;
 pub(crate) mod rights;

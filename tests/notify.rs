@@ -89,7 +89,7 @@ fn notifies_the_service_manager_of_start_reload_and_stop() {
     host.signal(Signal::HUP);
     manager.wait("RELOADING=1\n");
     let refused = manager.wait("READY=1\n");
-    assert!(refused.contains("STATUS=reload refused, runs as before: "), "{refused}");
+    assert!(refused.contains("STATUS=reload refused, configuration unchanged: "), "{refused}");
 
     for _ in 0..3 {
         manager.wait("WATCHDOG=1");

@@ -188,8 +188,8 @@ fn plugins_lock_writes_the_lock_file() {
     );
     assert_eq!(lines[2..], ["DIR/plugins.lock is written"]);
     let first = fs::read_to_string(fixture.path("plugins.lock")).unwrap();
-    assert_eq!(fixture.lock(&[]).1.lines().last(), Some("DIR/plugins.lock says so already"));
-    assert_eq!(fixture.lock(&["--add"]).1.lines().last(), Some("DIR/plugins.lock says so already"));
+    assert_eq!(fixture.lock(&[]).1.lines().last(), Some("DIR/plugins.lock is up to date"));
+    assert_eq!(fixture.lock(&["--add"]).1.lines().last(), Some("DIR/plugins.lock is up to date"));
     let parsed: toml::Table = first.parse().unwrap();
     let gossip = &parsed["plugin"][1];
     assert_eq!(
@@ -216,7 +216,7 @@ fn plugins_lock_writes_the_lock_file() {
     let lines: Vec<&str> = out.lines().collect();
     assert!(lines[1].starts_with("strategy-gossip 0.2.0 ") && !lines[1].ends_with(", of before"), "{out}");
     assert!(lines[2].starts_with("strategy-gossip 0.1.0 ") && lines[2].ends_with(", of before"), "{out}");
-    assert_eq!(lines[4], "its signature is of what it was: run minisign -S -m DIR/plugins.lock");
+    assert_eq!(lines[4], "the lock file needs a new signature; run minisign -S -m DIR/plugins.lock");
     for version in ["0.2.0", "0.1.0"] {
         replace(&fixture.file(GOSSIP), version);
         assert_eq!(fixture.listed()[1]["trust"], "locked", "{version}");

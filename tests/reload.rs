@@ -171,7 +171,7 @@ fn refuses_an_invalid_configuration() {
         (valid.replace("\"fixed\"", "\"fixd\""), &["did you mean `fixed`?"]),
         (
             valid.replace(SELF, "other@127.0.0.1"),
-            &["node.name cannot be changed by a reload: restart the host"],
+            &["node.name cannot be changed by a reload; restart cluster-host"],
         ),
     ] {
         write_file(&host.config_file(), &config);

@@ -61,7 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     membership.handle_report(&shop, Report::Reset(View::complete(nodes)), at(1))?;
     for effect in membership.take_effects() {
         if let Effect::Connect { operation, node, .. } = effect {
-            println!("dial {}", node.name());
+            println!("connect {}", node.name());
             let outcome = match node.name().as_str() {
                 "a@10.0.0.2" => Outcome::Done,
                 _ => Outcome::Failed("connection refused".into()),
@@ -75,7 +75,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let due = membership.poll_timeout().ok_or("no timeout")?;
     membership.handle_timeout(Now { instant: due, wall: SystemTime::UNIX_EPOCH });
     let effects = membership.take_effects();
-    println!("again: {}", effects.iter().filter(|effect| matches!(effect, Effect::Connect { .. })).count());
+    println!(
+        "repeated attempts: {}",
+        effects.iter().filter(|effect| matches!(effect, Effect::Connect { .. })).count()
+    );
 
     // A connection is lost. The node is down, and stays a member.
     let (node, state) = ("a@10.0.0.2", Err("connection reset".into()));

@@ -42,8 +42,8 @@ async fn print_changes(
             // A resync contains all members. It is the first delivery, and it replaces the events that a slow
             // subscriber missed.
             Delivery::Resync { snapshot, .. } => {
-                lines.extend(snapshot.members.keys().map(|node| format!("there: {node}")));
-                lines.push("all is known".to_owned());
+                lines.extend(snapshot.members.keys().map(|node| format!("member: {node}")));
+                lines.push("end of the list".to_owned());
             }
             Delivery::Events(batch) => {
                 for (_revision, event) in batch.iter() {
@@ -75,15 +75,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let host = Host::builder(config(&["a@10.0.0.2", "b@10.0.0.3"])?, registry).start()?;
 
     let members = timeout(TIME_LIMIT, host.wait_up(3)).await?.ok_or("the host has stopped")?;
-    println!("{} are up", members.up().count());
+    println!("{} members are up", members.up().count());
 
     // The subscription starts with the current members. Each later change follows.
     let mut changes = host.subscribe();
-    print_changes(&mut changes, |change| change == "all is known").await?;
+    print_changes(&mut changes, |change| change == "end of the list").await?;
 
     // Unchanged topologies keep running.
     let changed = host.handle().apply(config(&["a@10.0.0.2", "c@10.0.0.4"])?, &mut plugins).await?;
-    println!("another source: {}", changed.changed.iter().map(TopologyName::as_str).collect::<String>());
+    println!("changed topology: {}", changed.changed.iter().map(TopologyName::as_str).collect::<String>());
     print_changes(&mut changes, |change| change == "left: b@10.0.0.3").await?;
 
     // The strategies announce that the node leaves, the connectors disconnect, and the subscription ends.

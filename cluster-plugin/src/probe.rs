@@ -18,7 +18,7 @@ use tracing::level_filters::LevelFilter;
 
 use crate::handle::Plugin;
 
-/// Time for the instance to end after its result is there.
+/// Time for the instance to end after its result has arrived.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// Limit of the nodes of a discovery result. It is the default of `members_max`.
 const NODES_MAX: usize = 100_000;

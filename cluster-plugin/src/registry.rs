@@ -56,7 +56,7 @@ pub struct Registry {
 pub struct LookupError {
     /// Description without the fix.
     pub message: String,
-    /// How to fix it.
+    /// Suggested fix.
     pub help: String,
     /// Type of the error.
     pub cause: LookupErrorCause,

@@ -1,4 +1,4 @@
-//! Where a plugin comes from: a file, or this program.
+//! Origin of a plugin: a file, or this program.
 
 use std::{fmt, path::Path};
 

@@ -67,7 +67,7 @@ impl Environment<'_> {
         let mut errors = Vec::new();
         for (name, value) in self.env {
             if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
-                errors.push(ConfigError::new(key_path("env", name), "is no variable of an environment"));
+                errors.push(ConfigError::new(key_path("env", name), "is not a valid environment variable"));
             } else if name.starts_with(NEVER) {
                 errors.push(ConfigError::new(key_path("env", name), "LD_* is never set"));
             }

@@ -124,6 +124,6 @@ mod pages {
     struct Readme;
     #[doc = include_str!("../../docs/writing-a-strategy.md")]
     struct Guide;
-    #[doc = include_str!("../../docs/doctor.md")]
-    struct Doctor;
+    #[doc = include_str!("../../docs/plugin-sdk.md")]
+    struct PluginSdk;
 }

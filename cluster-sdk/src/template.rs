@@ -105,7 +105,7 @@ pub enum AnyPlaceholder {}
 #[non_exhaustive]
 pub enum NameTemplateError {
     /// A brace is not closed, or a placeholder is empty.
-    #[error("{0:?} has a brace that opens no placeholder or closes none: write one as {{ip}}")]
+    #[error("{0:?} has an unmatched brace; write a placeholder as {{ip}}")]
     Braces(String),
     /// There is no placeholder.
     #[error("{0:?} has no placeholder, so all nodes would have one name{1}")]
@@ -124,7 +124,7 @@ pub enum NameTemplateError {
     #[error("{0:?} has no @: nodes are named NAME@HOST, as in \"app@{{ip}}\"")]
     NoHost(String),
     /// The result would not be a valid name.
-    #[error("{template:?} makes no names of nodes: {error}")]
+    #[error("{template:?} does not produce valid node names: {error}")]
     Name {
         /// Text of the template.
         template: String,

@@ -44,11 +44,11 @@ pub struct TlsOptions {
     pub client_cert: Option<PathBuf>,
     /// PEM file with the private key of `client_cert`.
     pub client_key: Option<PathBuf>,
-    /// What the certificate of the server has to prove.
+    /// Checks of the server certificate.
     pub verification: Verification,
 }
 
-/// What the certificate of a server has to prove.
+/// Checks of a server certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Verification {
     /// A known CA has signed it for the name of the server.

@@ -18,7 +18,7 @@
 %% Wait before the first restart, and the longest wait. Each wait is four times as long as the one before.
 -define(RESTART_MS_MIN, 250).
 -define(RESTART_MS_MAX, 60000).
-%% Time in which other nodes are told that this one leaves.
+%% Time limit for sending the leave message.
 -define(LEAVE_MS_MAX, 4000).
 -define(AWAIT_INTERVAL_MS, 50).
 %% Callers of `explain` that wait for an answer. Earlier ones have exceeded their time limit.

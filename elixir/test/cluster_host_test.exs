@@ -28,7 +28,7 @@ defmodule ClusterHostTest do
     assert states(a) == %{a.name => :up, b.name => :up}
     assert {:node_up, b.name} in events(a)
     assert call(a, ClusterHost, :explain, [b.name]) =~ "#{b.name} has been up for"
-    assert call(a, ClusterHost, :explain, [:nobody@nowhere]) =~ "no topology reports it"
+    assert call(a, ClusterHost, :explain, [:unknown@nowhere]) =~ "no topology reports it"
   end
 
   test "a crash of cluster-host is no event", %{options: options} do
@@ -90,7 +90,7 @@ defmodule ClusterHostTest do
   end
 
   test "runs as an application of Erlang, without Elixir", %{options: options} do
-    # What rebar3 builds.
+    # The same modules as rebar3 builds.
     directory = Path.join(System.tmp_dir!(), "cluster_host-#{System.pid()}")
     ebin = Path.join(directory, "cluster_host/ebin")
     File.mkdir_p!(ebin)

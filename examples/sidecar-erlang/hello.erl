@@ -15,6 +15,6 @@ greet(Node) -> io:format("~s: hello ~s~n", [node(), Node]).
 loop() ->
     receive
         {nodeup, Node} -> greet(Node);
-        {nodedown, Node} -> io:format("~s: goodbye ~s~n", [node(), Node])
+        {nodedown, Node} -> io:format("~s: lost ~s~n", [node(), Node])
     end,
     loop().

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Maximum number of concurrent lookups.
-const NAMES_AT_ONCE_MAX: usize = 8;
+const CONCURRENT_NAMES_MAX: usize = 8;
 
 /// Names to look up, with all settings.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Poller {
             }
         };
         let mut discovery = Discovery::default();
-        for names in self.names.chunks(NAMES_AT_ONCE_MAX) {
+        for names in self.names.chunks(CONCURRENT_NAMES_MAX) {
             for (name, lookup) in names.iter().zip(look_up(&resolver, names, &self.naming).await) {
                 let part = (self.names.len() > 1).then(|| name.to_ascii());
                 discovery.add_lookup(part.as_deref(), &lookup, &self.naming);

@@ -144,7 +144,7 @@ impl<H: ReportSink> Reporter<H> {
     }
 
     /// Reports a change. Nodes that left are removed immediately. Nodes that are only missing are left out of a
-    /// complete view: the daemon then waits before it removes them, in case a Service was deleted by mistake. After an
+    /// complete view: the daemon then waits before it removes them, in case a Service was deleted by accident. After an
     /// empty view the next view is complete too, because it ends that wait.
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
         let NodeChanges { changed, left, missing } = update;

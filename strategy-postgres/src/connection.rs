@@ -20,7 +20,7 @@ pub(crate) struct Connection {
     received: watch::Receiver<Received>,
 }
 
-/// What has arrived without a request.
+/// Messages that the server has sent without a request.
 #[derive(Debug, Default)]
 struct Received {
     /// Number of changes of the table.

@@ -206,15 +206,15 @@ fn invalid_arguments_change_no_file() {
     let before = contents(&directory.path().join("strategy-a"));
     assert!(before.len() >= 7, "{before:?}");
     for (arguments, part) in [
-        (["a", "--poll"].as_slice(), "strategy-a is not empty: name another directory by --path"),
+        (["a", "--poll"].as_slice(), "strategy-a is not empty; choose another directory with --path"),
         (
             &["a", "--path", "strategy-a/Cargo.toml"],
-            "strategy-a/Cargo.toml: name another directory by --path",
+            "strategy-a/Cargo.toml; choose another directory with --path",
         ),
         (&["My Cloud"], "such as \"my-cloud\""),
-        (&["strategy-b"], "the crate is called strategy-NAME by itself: write \"b\""),
+        (&["strategy-b"], "the prefix strategy- is added automatically; write \"b\""),
         (&["b", "--sdk", "strategy-a"], "the directory does not contain cluster-sdk"),
-        (&["b", "--sdk", "latest"], "it is no directory, and no version such as"),
+        (&["b", "--sdk", "latest"], "the value is neither a directory nor a version such as"),
     ] {
         let (code, text) = new(arguments);
         assert_eq!(code, Some(2), "{arguments:?}: {text}");

@@ -70,7 +70,7 @@ impl Example {
         Host::start(Launch { config, plugins, env: self.variables(node), ..Launch::default() })
     }
 
-    /// Checks that all nodes are up, that each instance greets each other one, and that none says goodbye when the
+    /// Checks that all nodes are up, that each instance greets each other one, and that none loses a node when the
     /// daemons stop.
     #[track_caller]
     fn check(&self, nodes: &[&str], instances: &[Process]) {
@@ -89,7 +89,7 @@ impl Example {
             assert!(host.terminate().success(), "{}", host.log());
         }
         for instance in instances {
-            assert!(!instance.log().contains("goodbye"), "{}", instance.log());
+            assert!(!instance.log().contains(": lost "), "{}", instance.log());
         }
     }
 }

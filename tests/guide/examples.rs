@@ -1,4 +1,4 @@
-//! The examples of the libraries run, and print what a reader expects. `cargo test` builds them; no test runs Cargo.
+//! Runs the examples of the libraries, and compares their output. `cargo test` builds them; no test runs Cargo.
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
@@ -21,9 +21,8 @@ fn check(package: &str, example: &str, expected: &Expect) {
     expected.assert_eq(&out);
 }
 
-/// Each example of both crates has a test here.
 #[test]
-fn all_have_a_test() {
+fn each_example_has_a_test() {
     let source = fs::read_to_string(repository().join("tests/guide/examples.rs")).unwrap();
     for package in ["cluster-core", "cluster-host"] {
         let examples = fs::read_dir(repository().join(package).join("examples")).unwrap();
@@ -31,27 +30,26 @@ fn all_have_a_test() {
             examples.map(|entry| entry.unwrap().path().file_stem().unwrap().to_owned()).collect();
         for example in examples {
             let call = format!("check(\"{package}\", \"{}\"", example.display());
-            // On one line, or as rustfmt breaks it.
+            // rustfmt may break the call into several lines.
             let words: String = source.split_whitespace().collect();
             let call: String = call.split_whitespace().collect();
-            assert!(words.contains(&call), "nobody runs {package}/examples/{}", example.display());
+            assert!(words.contains(&call), "no test runs {package}/examples/{}", example.display());
         }
     }
 }
 
-/// A host in a service: started, followed, changed, stopped.
 #[test]
-fn embed() {
+fn embed_prints_the_expected_lines() {
     check(
         "cluster-host",
         "embed",
         &expect![[r#"
-            3 are up
-            there: a@10.0.0.2
-            there: b@10.0.0.3
-            there: service@10.0.0.1
-            all is known
-            another source: shop
+            3 members are up
+            member: a@10.0.0.2
+            member: b@10.0.0.3
+            member: service@10.0.0.1
+            end of the list
+            changed topology: shop
             down: b@10.0.0.3
             left: b@10.0.0.3
             up: c@10.0.0.4
@@ -60,9 +58,8 @@ fn embed() {
     );
 }
 
-/// A strategy that is linked in.
 #[test]
-fn static_plugin() {
+fn static_plugin_prints_the_expected_lines() {
     check(
         "cluster-host",
         "static_plugin",
@@ -73,9 +70,8 @@ fn static_plugin() {
     );
 }
 
-/// What a host knows of its members, and of one that is not there.
 #[test]
-fn members() {
+fn members_prints_the_expected_lines() {
     check(
         "cluster-host",
         "members",
@@ -88,9 +84,8 @@ fn members() {
     );
 }
 
-/// A connector that is linked in, and refuses one.
 #[test]
-fn connector() {
+fn connector_prints_the_expected_lines() {
     check(
         "cluster-host",
         "connector",
@@ -102,15 +97,14 @@ fn connector() {
     );
 }
 
-/// The membership without a host.
 #[test]
-fn membership() {
+fn membership_prints_the_expected_lines() {
     check(
         "cluster-core",
         "membership",
         &expect![[r#"
-        dial a@10.0.0.2
-        dial b@10.0.0.3
+        connect a@10.0.0.2
+        connect b@10.0.0.3
          1 node_discovered me@10.0.0.1
          2 node_up me@10.0.0.1
          3 topology_changed 
@@ -119,15 +113,14 @@ fn membership() {
          6 topology_changed 
          7 node_up a@10.0.0.2
          8 connect_failed b@10.0.0.3: connection refused
-        again: 1
+        repeated attempts: 1
          9 node_down a@10.0.0.2: connection reset
     "#]],
     );
 }
 
-/// The log without a membership.
 #[test]
-fn event_log() {
+fn event_log_prints_the_expected_lines() {
     check(
         "cluster-core",
         "event_log",
@@ -143,9 +136,8 @@ fn event_log() {
     );
 }
 
-/// An hour of a cluster.
 #[test]
-fn simulation() {
+fn simulation_prints_the_expected_lines() {
     check(
         "cluster-core",
         "simulation",

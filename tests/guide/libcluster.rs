@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 
 use super::repository;
 
-/// The modules `Cluster.Strategy.…` with all that they read of their `config`.
+/// Modules `Cluster.Strategy.…`, and the options that they read.
 const LIBCLUSTER: &[(&str, &[&str])] = &[
     (
         "Gossip",

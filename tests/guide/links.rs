@@ -1,4 +1,4 @@
-//! Links in the pages of this repository lead to files and headings that there are.
+//! Checks that the links in Markdown files lead to existing files and headings.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -8,11 +8,11 @@ use std::{
 
 use super::{page, repository};
 
-/// Directories whose pages are looked at.
+/// Directories whose pages are checked.
 const DIRECTORIES: &[&str] =
     &["", "docs", "plugins", "examples/sidecar-erlang", "examples/sidecar-elixir", "elixir"];
 
-/// The text without blocks and spans of code.
+/// Returns the text without code blocks.
 fn prose(text: &str) -> String {
     let mut prose = String::new();
     let mut is_code = false;
@@ -26,14 +26,14 @@ fn prose(text: &str) -> String {
     prose
 }
 
-/// The targets of links, with what is in spans of code left out.
+/// Returns the targets of all links outside of code spans.
 fn targets(prose: &str) -> Vec<String> {
     let shown: String = prose.split('`').step_by(2).collect();
     let behind = shown.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
     behind.map(|(target, _)| target.to_owned()).collect()
 }
 
-/// The anchors of headings, as GitHub makes them.
+/// Returns the anchors that GitHub creates for the headings.
 fn anchors(prose: &str) -> BTreeSet<String> {
     let mut seen: HashMap<String, usize> = HashMap::new();
     let mut anchors = BTreeSet::new();
@@ -48,7 +48,7 @@ fn anchors(prose: &str) -> BTreeSet<String> {
     anchors
 }
 
-/// `docs/../README.md` is `README.md`.
+/// Normalises a path: `docs/../README.md` becomes `README.md`.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for component in path.components() {
@@ -75,9 +75,8 @@ fn all_pages() -> Vec<PathBuf> {
     pages
 }
 
-/// Every link within the repository leads to a file that is there, and to a heading in it.
 #[test]
-fn links() {
+fn links_lead_to_existing_files_and_headings() {
     let root = repository();
     let mut broken = Vec::new();
     for page in all_pages() {
@@ -103,9 +102,8 @@ fn links() {
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
-/// Every page of the guide is in its contents.
 #[test]
-fn contents() {
+fn the_contents_list_every_page() {
     let contents = fs::read_to_string(repository().join("docs/README.md")).unwrap();
     let linked: BTreeSet<String> = targets(&prose(&contents)).into_iter().collect();
     for page in all_pages().iter().filter(|page| page.starts_with("docs")) {
@@ -114,15 +112,14 @@ fn contents() {
     }
 }
 
-/// Headings become anchors as GitHub makes them, and links in code are none.
 #[test]
-fn reading() {
+fn finds_anchors_and_links_outside_of_code() {
     let text = prose(
-        "# At 3 a.m.\n## `nodes` and `Node.list`\n## A\n## A\n```\n# no\n[x](y)\n```\n[a](b.md#c) `[d](e)`\n",
+        "# ABI 1.0\n## `nodes` and `Node.list`\n## A\n## A\n```\n# no\n[x](y)\n```\n[a](b.md#c) `[d](e)`\n",
     );
     assert_eq!(
         anchors(&text),
-        BTreeSet::from(["a", "a-1", "at-3-am", "nodes-and-nodelist"].map(str::to_owned))
+        BTreeSet::from(["a", "a-1", "abi-10", "nodes-and-nodelist"].map(str::to_owned))
     );
     assert_eq!(targets(&text), ["b.md#c"]);
     assert_eq!(normal(Path::new("docs/../README.md")), Path::new("README.md"));

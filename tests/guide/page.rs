@@ -1,11 +1,11 @@
-//! A page of the guide: Markdown, of which only the blocks of code and the headings are looked at.
+//! Reads the code blocks of a page of the guide.
 
 use std::{fs, path::Path};
 
-/// One page.
+/// Page of the guide.
 #[derive(Debug)]
 pub(super) struct Page {
-    /// Its name in the repository: `docs/erlang.md`.
+    /// Path in the repository, such as `docs/erlang.md`.
     pub(super) name: String,
     pub(super) blocks: Vec<Block>,
 }
@@ -14,14 +14,14 @@ pub(super) struct Page {
 #[derive(Debug)]
 pub(super) struct Block {
     pub(super) language: Language,
-    /// The line of its fence, from 1.
+    /// Line number of the opening fence, starting at 1.
     pub(super) line: usize,
     pub(super) text: String,
-    /// Why it is not run.
+    /// Reason why the block does not run.
     pub(super) no_run: Option<String>,
-    /// `text`: a picture, and not the output of a command. `toml`: the inside of a topology.
+    /// Whether the block is a `text figure` or a `toml topology`.
     pub(super) is_part: bool,
-    /// Readers do not see it.
+    /// Whether the block is in a comment, which readers do not see.
     pub(super) is_hidden: bool,
 }
 
@@ -40,7 +40,7 @@ pub(super) enum Language {
 }
 
 impl Page {
-    /// Reads a page; a block that no test runs is a failure.
+    /// Reads a page. Panics if no test can run one of its blocks.
     pub(super) fn read(repository: &Path, name: &str) -> Self {
         let text = fs::read_to_string(repository.join(name)).unwrap();
         let blocks = blocks(name, &text);
@@ -55,7 +55,7 @@ impl Page {
     }
 }
 
-/// The blocks of a text, in order.
+/// Returns the blocks of a text, in order.
 pub(super) fn blocks(name: &str, text: &str) -> Vec<Block> {
     let mut blocks: Vec<Block> = Vec::new();
     let mut open: Option<(Block, &str)> = None;
@@ -72,7 +72,7 @@ pub(super) fn blocks(name: &str, text: &str) -> Vec<Block> {
         } else if let Some(info) = line.strip_prefix("<!-- ").filter(|info| *info == "sh") {
             open = Some((Block::begin(&place, info, number + 1, true), "-->"));
         } else {
-            assert!(!line.trim_start().starts_with("```"), "{place}: an indented block is run by nobody");
+            assert!(!line.trim_start().starts_with("```"), "{place}: an indented block cannot be tested");
         }
     }
     assert!(open.is_none(), "{name}: the last block is not closed");
@@ -93,22 +93,21 @@ impl Block {
             "rust" => Language::Rust,
             "ini" => Language::Ini,
             "dockerfile" => Language::Dockerfile,
-            _ => panic!("{place}: {word:?} is run by nobody"),
+            _ => panic!("{place}: {word:?} cannot be tested"),
         };
         let no_run = rest.strip_prefix("no-run: ").map(str::to_owned);
         let is_part = matches!((language, rest), (Language::Text, "figure") | (Language::Toml, "topology"));
-        let may_stay = no_run.is_some()
+        let is_skipped = no_run.is_some()
             && matches!(language, Language::Sh | Language::Toml | Language::Ini | Language::Dockerfile);
-        assert!(rest.is_empty() || is_part || may_stay, "{place}: {rest:?} means nothing here");
-        let is_left = language == Language::Dockerfile && no_run.is_none();
-        assert!(!is_left, "{place}: {word:?} is run by nobody, and does not say why");
+        assert!(rest.is_empty() || is_part || is_skipped, "{place}: {rest:?} is not a valid option");
+        let lacks_reason = language == Language::Dockerfile && no_run.is_none();
+        assert!(!lacks_reason, "{place}: {word:?} requires no-run with a reason");
         Self { language, line, text: String::new(), no_run, is_part, is_hidden }
     }
 }
 
-/// A page's blocks with what is said of each; what is hidden is one too.
 #[test]
-fn reading() {
+fn reads_visible_and_hidden_blocks() {
     let text = "# A\n```sh\na\n```\n<!-- sh\nb\n-->\n<!-- a note -->\n```sh no-run: c is missing\nc\n```\n```text figure\n<\n```\n";
     let shown: Vec<_> = blocks("a.md", text)
         .iter()
@@ -126,23 +125,22 @@ fn reading() {
     );
 }
 
-/// What no test would run is a failure.
 #[test]
-fn run_by_nobody() {
+fn rejects_blocks_that_cannot_be_tested() {
     for (text, part) in [
-        ("```ruby\n```\n", "\"ruby\" is run by nobody"),
-        ("```\n```\n", "\"\" is run by nobody"),
-        ("```dockerfile\n```\n", "\"dockerfile\" is run by nobody, and does not say why"),
-        ("```sh no-run\n```\n", "\"no-run\" means nothing here"),
-        ("```json no-run: no\n```\n", "means nothing here"),
+        ("```ruby\n```\n", "\"ruby\" cannot be tested"),
+        ("```\n```\n", "\"\" cannot be tested"),
+        ("```dockerfile\n```\n", "\"dockerfile\" requires no-run with a reason"),
+        ("```sh no-run\n```\n", "\"no-run\" is not a valid option"),
+        ("```json no-run: no\n```\n", "is not a valid option"),
         ("- a\n  ```sh\n  ```\n", "an indented block"),
         ("```sh\n", "not closed"),
     ] {
         let panic = std::panic::catch_unwind(|| blocks("a.md", text)).unwrap_err();
-        let said = panic
+        let message = panic
             .downcast_ref::<String>()
             .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|said| (*said).to_owned()));
-        assert!(said.unwrap().contains(part), "{text:?}");
+            .or_else(|| panic.downcast_ref::<&str>().map(|message| (*message).to_owned()));
+        assert!(message.unwrap().contains(part), "{text:?}");
     }
 }

@@ -1,4 +1,4 @@
-# What a reader of README.md has: make, and two machines with an Elixir release in /opt/shop.
+# Prepares the commands of README.md: make, and two machines with an Elixir release in /opt/shop.
 
 # The tests have built everything already.
 make() {
@@ -17,7 +17,7 @@ ip -n other link set lo up
 ip -n other link set eth0 up
 ip -n other route add default dev eth0
 
-# A new application with what README.md adds to it.
+# A new application with the code from README.md.
 "$GUIDE_SOURCE/scripts/elixir-package.sh" libcluster-rs/dist/cluster_host "$(command -v cluster-host-bundle)"
 mix new shop --sup
 added() { sed '1,/^```elixir$/d; /^```$/,$d' "$GUIDE_SOURCE/README.md"; }

@@ -17,10 +17,10 @@ use crate::host::{outcome, private_directory};
 const SECONDS_MAX: &str = "240";
 /// Lines of a failed page that are shown.
 const LINES_SHOWN_MAX: usize = 80;
-/// What stands before topologies that are shown alone, and before the inside of one.
+/// Lines that complete a partial configuration.
 const NODE: &str = "[node]\nname = \"shop@127.0.0.1\"\n";
 const TOPOLOGY: &str = "[topologies.shop]\nstrategy = \"epmd\"\nconfig = { hosts = [\"b@127.0.0.1\"] }\n";
-/// Before all commands. What lies in /run is the machine's and not the page's, the daemon's default socket among it. Where only loopback is, its address is the one that the pages speak of.
+/// Start of each script. An empty /run hides the files of the machine, such as the default socket of the daemon.
 const PRELUDE: &str = "set -euo pipefail
 umask 002
 exec 2>&1
@@ -39,8 +39,8 @@ const VERIFY: &str = "verify() {
     rm -r unit
 }";
 
-/// Runs a page in an empty directory, as root of namespaces of its own: no port is in use there, nothing is reached but
-/// loopback, and what it leaves running ends with it. An error is a text for people.
+/// Runs a page in an empty directory, as root of new namespaces. Only loopback is reachable, and all processes end with
+/// the page.
 pub(super) fn page(page: &Page, plugins: &Path) -> Result<(), String> {
     let directory = private_directory();
     let apart = private_directory();
@@ -65,7 +65,7 @@ pub(super) fn page(page: &Page, plugins: &Path) -> Result<(), String> {
     outputs(page, &out)
 }
 
-/// What is run of a block.
+/// Returns the commands that test a block.
 fn commands(block: &Block, apart: &Path) -> Option<String> {
     if block.no_run.is_some() {
         return None;
@@ -81,7 +81,7 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
             let is_topology = block.is_part || block.text.starts_with("[topologies.");
             let node = if is_topology { NODE } else { "" };
             let before = if block.is_part { TOPOLOGY } else { "" };
-            // Where relative paths begin, the page has what it speaks of.
+            // Relative paths start at the configuration, so it must be in the directory of the page.
             let file = write(&format!("{node}{before}{}", block.text), "toml");
             Some(format!(
                 "cp '{0}' checked.toml\ncluster-host check --config checked.toml --plugins \"$GUIDE_PLUGINS\"\nrm checked.toml",
@@ -114,8 +114,7 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
     }
 }
 
-/// A command in a directory and in namespaces, where `cluster-host` is on the PATH. Cargo runs as it does for a stranger,
-/// but that it shares what is built already, and needs no network.
+/// Returns a command that runs in new namespaces, with `cluster-host` on the PATH. Cargo works offline there.
 fn namespaced(directory: &Path) -> Command {
     let host = Path::new(env!("CARGO_BIN_EXE_cluster-host"));
     let variable = |name: &str| std::env::var(name).unwrap_or_default();
@@ -137,7 +136,7 @@ fn namespaced(directory: &Path) -> Command {
         .env("CARGO_NET_OFFLINE", "true")
         .env("CARGO_TERM_COLOR", "never")
         .env("NO_COLOR", "1")
-        // Intermediate files beside those of this workspace; what is made stays in the author's own `target`.
+        // Reuses the compiled dependencies of this workspace. The results are in the `target` of the new crate.
         .env("CARGO_BUILD_BUILD_DIR", host.ancestors().nth(2).unwrap());
     for (name, value) in [
         ("POD_IP", "127.0.0.1"),
@@ -150,7 +149,7 @@ fn namespaced(directory: &Path) -> Command {
     command
 }
 
-/// What is shown as the output of a block is part of it, line by line.
+/// Checks that each command has printed the output that the page shows.
 fn outputs(page: &Page, out: &str) -> Result<(), String> {
     let mut before: Option<&Block> = None;
     for block in &page.blocks {
@@ -176,8 +175,8 @@ fn outputs(page: &Page, out: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the lines that are shown were printed, in this order; others, as those of a log, may be between. An error is the
-/// first that was not.
+/// Checks that the shown lines were printed in this order, possibly with other lines between them. Returns the first
+/// missing line as the error.
 fn is_shown<'a>(shown: &'a str, printed: &str) -> Result<(), &'a str> {
     let mut printed = printed.lines();
     for line in shown.lines().filter(|line| !line.trim().is_empty() && line.trim() != "…") {
@@ -188,25 +187,24 @@ fn is_shown<'a>(shown: &'a str, printed: &str) -> Result<(), &'a str> {
     Ok(())
 }
 
-/// Whether two lines have the same words, but for times and long numbers. A `…` at the end of the shown one stands for
-/// all that may follow.
+/// Whether two lines have the same words, except for times and long numbers. `…` matches the rest of the line.
 fn is_alike(shown: &str, printed: &str) -> bool {
     let mut words = printed.split_whitespace();
     for word in shown.split_whitespace() {
         if let Some(beginning) = word.strip_suffix('…') {
-            return kind(words.next().unwrap_or_default()).starts_with(&kind(beginning));
+            return masked(words.next().unwrap_or_default()).starts_with(&masked(beginning));
         }
-        if words.next().is_none_or(|other| kind(word) != kind(other)) {
+        if words.next().is_none_or(|other| masked(word) != masked(other)) {
             return false;
         }
     }
     words.next().is_none()
 }
 
-/// A word in which durations and numbers of six digits or more, hexadecimal ones too, are `#`.
-fn kind(word: &str) -> String {
-    let mut kind = String::new();
-    // In JSON it is in quotes.
+/// Replaces times, durations and long numbers in a word by `#`.
+fn masked(word: &str) -> String {
+    let mut masked = String::new();
+    // In JSON, a time is in quotes.
     let time = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
     let date = time.get(..11).unwrap_or_default();
     if date.ends_with('T') && date.split('-').count() == 3 && time.ends_with('Z') {
@@ -221,18 +219,17 @@ fn kind(word: &str) -> String {
         let is_hex = bare.len() == 16 && bare.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_long = bare.len() >= 6 && is_number(bare);
         if is_time || is_hex || is_long {
-            kind.push('#');
-            kind.push_str(piece.strip_prefix(bare).unwrap_or_default());
+            masked.push('#');
+            masked.push_str(piece.strip_prefix(bare).unwrap_or_default());
         } else {
-            kind.push_str(piece);
+            masked.push_str(piece);
         }
     }
-    kind
+    masked
 }
 
-/// Times and long numbers may differ, all else may not.
 #[test]
-fn alike() {
+fn only_times_and_long_numbers_may_differ() {
     for (shown, printed) in [
         ("shop=… down", "shop=connecting at all"),
         ("2026-11-26T11:02:10.333Z node_up", "2026-11-26T11:02:11Z node_up"),

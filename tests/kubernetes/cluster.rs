@@ -186,7 +186,7 @@ fn a_pod_does_not_connect_to_itself() {
         "{table}"
     );
     other.wait_for("the note in the log", || other.log().contains(note).then_some(()));
-    assert!(!other.log().contains("topology is not well"), "{}", other.log());
+    assert!(!other.log().contains("topology unhealthy"), "{}", other.log());
     assert_eq!((listeners[0].connections(), other.view().count("node_down")), (0, 0));
     other.wait_for("two connections to b", || (listeners[1].connections() == 2).then_some(()));
 

@@ -114,7 +114,7 @@ fn polls_if_watching_is_forbidden() {
     );
     assert_eq!(yaml(&host), ALL, "{table}");
     host.wait_for("the note in the log", || host.log().contains("polling every").then_some(()));
-    assert!(!host.log().contains("topology is not well"), "{}", host.log());
+    assert!(!host.log().contains("topology unhealthy"), "{}", host.log());
     assert!(reasons(&host).contains(&note), "{:?}", reasons(&host));
     site.publish([A, B, C]);
     host.wait_up(&[A, B, C]);

@@ -8,7 +8,7 @@ use crate::host::Host;
 
 const PASSWORD: &str = "pr0xy-p4ssword";
 const SECOND: &str = "t0ken-that-came-later";
-const WRONG: &str = "t0ken-that-nobody-takes";
+const WRONG: &str = "t0ken-that-is-not-valid";
 
 /// Returns the log, the responses of the API, and the output of all commands.
 fn all_output(host: &Host) -> String {

@@ -134,7 +134,7 @@ equal "process ID" "$(property MainPID)" "$pid"
 cp "$config" /tmp/good.toml
 echo 'nonsense = 1' >>"$config"
 systemctl reload cluster-host
-refused() { [[ $(property StatusText) == "reload refused, runs as before: "* ]]; }
+refused() { [[ $(property StatusText) == "reload refused, configuration unchanged: "* ]]; }
 wait_until "the status has the error" refused
 equal state "$(property ActiveState)/$(property SubState)" active/running
 cp /tmp/good.toml "$config"

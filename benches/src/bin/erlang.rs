@@ -1,4 +1,4 @@
-//! What the erlang connector costs beside the BEAM node that it attaches to, against that BEAM in the same run. `make
+//! Measures the cost of the connector `erlang`, and compares it with that of its BEAM node in the same run. `make
 //! bench` builds the host and the plugin in release first; `erl` and `epmd` come with the package erlang-base.
 //!
 //! ```text
@@ -25,19 +25,19 @@ use serde_json::Value;
 
 /// Members that are killed.
 const KILLS: usize = 25;
-/// Bytes that go to and fro over TCP, and how often.
+/// Size and number of TCP round trips.
 const ROUND_TRIP_BYTES: usize = 128;
 const ROUND_TRIPS: usize = 5_000;
 /// How often RPC and TCP take turns.
 const TURNS: usize = 10;
-/// Links that are made.
+/// Number of connections.
 const ATTACHES: usize = 100;
 /// How long nothing happens before memory is read,
 const SETTLE: Duration = Duration::from_secs(10);
 /// and how long CPU time is watched.
 const WATCH: Duration = Duration::from_secs(10);
 
-/// How often is looked for what nobody tells.
+/// Interval at which conditions are checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The node that the host attaches to, and the one that is killed.
@@ -55,8 +55,8 @@ fn main() -> ExitCode {
 fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let lab = Lab::new(scratch.path())?;
-    let (beam, beam_says) = lab.beam(LOCAL, PRINT_NODEDOWN)?;
-    kills(table, &lab, &beam_says)?;
+    let (beam, beam_output) = lab.beam(LOCAL, PRINT_NODEDOWN)?;
+    kills(table, &lab, &beam_output)?;
     footprint(table, &lab, &beam)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tasks = tokio::task::LocalSet::new();
@@ -66,20 +66,19 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
     })
 }
 
-/// From just before `kill -9` of a member to its `node_down` in the event stream, beside the moment when the BEAM's
-/// own monitor has printed it.
-fn kills(table: &mut Table, lab: &Lab, beam_says: &Lines) -> Result<(), Box<dyn Error>> {
+/// Measures the time from `kill -9` of a member to its `node_down` event, and to the `nodedown` of the BEAM node.
+fn kills(table: &mut Table, lab: &Lab, beam_output: &Lines) -> Result<(), Box<dyn Error>> {
     let _host = lab.host()?;
     let events = lab.events()?;
     events.wait("the host attaches", is_event("node_up", LOCAL))?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _kill in 0..KILLS {
-        let (mut member, _says) = lab.beam(MEMBER, DIAL_LOCAL)?;
+        let (mut member, _output) = lab.beam(MEMBER, DIAL_LOCAL)?;
         events.wait("the member comes up", is_event("node_up", MEMBER))?;
         let begin = wall();
         member.0.kill()?;
         let shown = events.wait("the member goes down", is_event("node_down", MEMBER))?;
-        let printed = beam_says.wait("the BEAM notices", |line| line == format!("down {MEMBER}"))?;
+        let printed = beam_output.wait("the BEAM notices", |line| line == format!("down {MEMBER}"))?;
         ours.push(nanoseconds_between(begin, shown));
         theirs.push(nanoseconds_between(begin, printed));
         drop(member);
@@ -98,11 +97,10 @@ fn kills(table: &mut Table, lab: &Lab, beam_says: &Lines) -> Result<(), Box<dyn 
     Ok(())
 }
 
-/// What the host adds to a machine that runs the BEAM: memory and idle CPU, with a member linked and nobody who reads
-/// events.
+/// Measures the memory and the idle CPU time of the daemon, with one connected member and no subscriber.
 fn footprint(table: &mut Table, lab: &Lab, beam: &Process) -> Result<(), Box<dyn Error>> {
     let host = lab.host()?;
-    let (_member, _says) = lab.beam(MEMBER, DIAL_LOCAL)?;
+    let (_member, _output) = lab.beam(MEMBER, DIAL_LOCAL)?;
     pause(SETTLE);
     let (ours, theirs) = (host.memory()?, beam.memory()?);
     table.note(&format!("the host's memory, KiB: {ours:?}"));
@@ -120,7 +118,7 @@ fn footprint(table: &mut Table, lab: &Lab, beam: &Process) -> Result<(), Box<dyn
     Ok(())
 }
 
-/// From the beginning of the TCP connect to the answer of the first RPC, a link each time.
+/// Measures the time from the start of a new connection to the response to its first RPC.
 async fn attach(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
     let (node, at) = (LOCAL.parse()?, lab.address(LOCAL)?);
     let mut figures = Vec::with_capacity(ATTACHES);
@@ -140,7 +138,7 @@ async fn attach(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// RPC beside a raw TCP round trip on loopback, in turn, so that both have the same machine.
+/// Measures RPCs and raw TCP round trips alternately, so that both run under the same load.
 async fn round_trips(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
     let attached = strategy_epmd::bench::connect(&LOCAL.parse()?, lab.address(LOCAL)?, COOKIE).await?;
     let (mut rpc, mut tcp) = (Vec::new(), Vec::new());
@@ -190,7 +188,7 @@ const PRINT_NODEDOWN: &str = r#"spawn(fun() -> net_kernel:monitor_nodes(true), P
 const DIAL_LOCAL: &str = "net_kernel:connect_node('x@127.0.0.1').";
 const COOKIE: &str = "benchmark";
 
-/// An epmd of its own, and what the nodes and the host need.
+/// Separate epmd, and the files of the nodes and the daemon.
 struct Lab {
     scratch: PathBuf,
     plugins: PathBuf,
@@ -239,7 +237,7 @@ impl Lab {
         })
     }
 
-    /// Starts a node that evaluates an expression; with the lines that it prints. It is at epmd.
+    /// Starts a node that evaluates an expression, and waits until it is registered. Returns the node and its output.
     fn beam(&self, name: &str, expression: &str) -> Result<(Process, Lines), Box<dyn Error>> {
         let mut child = Command::new("erl")
             .args(["-noshell", "-noinput", "-start_epmd", "false", "-setcookie", COOKIE, "-name", name])
@@ -252,9 +250,9 @@ impl Lab {
             .spawn()
             .map_err(|error| format!("erl, of the package erlang-base: {error}"))?;
         let out = child.stdout.take().ok_or("no output of erl")?;
-        let (beam, says) = (Process(child), Lines::of(BufReader::new(out)));
+        let (beam, output) = (Process(child), Lines::of(BufReader::new(out)));
         self.wait_listed(name, true)?;
-        Ok((beam, says))
+        Ok((beam, output))
     }
 
     /// Waits until epmd has forgotten a node: its name is taken until then.
@@ -271,7 +269,7 @@ impl Lab {
         })
     }
 
-    /// Where a node listens.
+    /// Returns the address of a node.
     fn address(&self, name: &str) -> Result<SocketAddr, Box<dyn Error>> {
         let name = name.split('@').next().unwrap_or(name);
         let names = Command::new("epmd").args(["-port", &self.epmd_port.to_string(), "-names"]).output()?;
@@ -280,7 +278,7 @@ impl Lab {
         Ok(SocketAddr::from(([127, 0, 0, 1], port.ok_or("epmd does not list it")?.trim().parse()?)))
     }
 
-    /// Starts the host. Its API answers.
+    /// Starts the daemon, and waits for its API.
     fn host(&self) -> Result<Process, Box<dyn Error>> {
         let child = Command::new(&self.program)
             .args(["run", "--config"])
@@ -298,7 +296,7 @@ impl Lab {
         Ok(host)
     }
 
-    /// The host's events, from its start on.
+    /// Returns all events since the start of the daemon.
     fn events(&self) -> Result<Lines, Box<dyn Error>> {
         Lines::events(&self.socket)
     }
@@ -313,7 +311,7 @@ fn is_event(kind: &str, node: &str) -> impl Fn(&str) -> bool {
     }
 }
 
-/// Looks until something holds.
+/// Waits until a condition holds.
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool, Box<dyn Error>>) -> Result<(), Box<dyn Error>> {
     let deadline = wall() + PATIENCE;
     while !holds()? {

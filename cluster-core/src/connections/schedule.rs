@@ -226,7 +226,8 @@ impl Connector {
             let restored = self.connections.iter().filter(|(_, connection)| connection.is_restored);
             let restored: Vec<_> = restored.map(|(node, _)| node.clone()).collect();
             let reason =
-                "its connector cannot tell whether the connection survived the restart of the daemon".into();
+                "its connector cannot detect whether the connection survived the restart of the daemon"
+                    .into();
             for node in &restored {
                 self.disconnected(node, &reason, now);
             }

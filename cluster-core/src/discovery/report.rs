@@ -302,7 +302,7 @@ fn news(known: &ReportedNode, node: &Node) -> News {
     } else if node.is_ready() && !known.node.is_ready() {
         News::Ready
     } else if known.absence() == Some(Absence::Silent) {
-        News::Heard
+        News::Resumed
     } else {
         News::None
     }

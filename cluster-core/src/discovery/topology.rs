@@ -91,7 +91,7 @@ pub(crate) struct NodeChange {
 pub(crate) enum News {
     None,
     /// A node that was silent sends heartbeats.
-    Heard,
+    Resumed,
     /// It is ready again.
     Ready,
     /// It has started again.

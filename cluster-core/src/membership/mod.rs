@@ -412,7 +412,7 @@ impl Membership {
             wanted,
             addresses: addresses.into(),
             is_news: news > News::None,
-            is_fresh: news > News::Heard,
+            is_fresh: news > News::Resumed,
         }
     }
 

@@ -4,8 +4,8 @@
 //! - `random` runs random scripts, and checks the `rules` of that page.
 //! - The other modules run fixed scripts (`script`) in a simulated `world`, and compare the events.
 
+mod connections;
 mod keeping;
-mod linking;
 mod local;
 mod random;
 mod reports;

@@ -68,7 +68,7 @@ impl Limits {
     }
 }
 
-/// What happens if there is one connection more than [`Limits::connections_max`].
+/// Behaviour if the connections exceed [`Limits::connections_max`].
 #[derive(Debug)]
 pub(super) enum Overload {
     /// The new connection receives the status 503.

@@ -63,7 +63,7 @@ struct DiagnosticJson<'a> {
     /// Key such as `topologies.office.config.hosts[1]`, or null for the complete file.
     path: Option<&'a str>,
     message: &'a str,
-    /// How to fix it.
+    /// Suggested fix.
     help: Option<&'a str>,
 }
 

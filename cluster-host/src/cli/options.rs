@@ -209,7 +209,7 @@ impl fmt::Display for OptionTable {
 fn description(schema: &Value, property: &Value) -> String {
     let own = paragraph(property).or_else(|| referred(schema, property).and_then(paragraph));
     let choices = choices(schema, property, REFERENCES_MAX);
-    let choices = if choices.is_empty() { None } else { Some(format!("({})", choices.join("; "))) };
+    let choices = if choices.is_empty() { None } else { Some(format!("({})", choices.join(". "))) };
     [own, choices].into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
@@ -366,7 +366,7 @@ mod tests {
         let schema = schemars::schema_for!(Config);
         expect![[r#"
             OPTION                 TYPE                           DEFAULT    DESCRIPTION
-            address                "both" | "private" | "public"  "private"  Which address ("private": The private one; "public": The public one)
+            address                "both" | "private" | "public"  "private"  Which address ("private": The private one. "public": The public one)
             name                   template of {ip} {tag.NAME}    required   How nodes are named
             regions                [table]                        required   Where to look
             regions[].name         string                         required   Its name

@@ -44,7 +44,7 @@ fn members_are_a_table() {
     expect![[r#"
         NAME         STATE    SINCE  TOPOLOGIES        INCARNATION  ADDRESSES                     REASON
         a@h (self)   up       60s    -                 -            -                             -
-        n1@10.0.0.7  down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  link lost: "peer" reset
+        n1@10.0.0.7  down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
         n2@h         down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  mesh: connection refused
         n3@h         leaving  60s    -                 -            -                             bye�]0;pwned��n4@h up
     "#]].assert_eq(&printed(|out| member_table::print(out, &members, now(), Colour::Never)));
@@ -148,7 +148,7 @@ fn prints_suggested_fixes_below_the_topologies() {
 fn explanation_begins_with_a_summary() {
     let known = explanation("n1@10.0.0.7");
     expect![[r#"
-        n1@10.0.0.7 has been down for 58s: link lost: "peer" reset; next attempt in 12s.
+        n1@10.0.0.7 has been down for 58s: connection lost: "peer" reset; next attempt in 12s.
 
           state        down since 2026-01-01T00:00:01Z (58s)
           incarnation  17
@@ -218,7 +218,7 @@ fn summary_has_the_state_the_reason_and_the_next_attempt() {
         }),
     ];
     expect![[r#"
-        n1@h has been down for 58s: link lost: "peer" reset; next attempt in 12s.
+        n1@h has been down for 58s: connection lost: "peer" reset; next attempt in 12s.
         n1@h has been down for 58s: no route to host; next attempt in 12s.
         n1@h has been discovered for 58s, never connected: no route to host; next attempt in 12s.
         n1@h has been discovered for 58s, never connected; next attempt now.

@@ -41,7 +41,7 @@ pub struct Diagnostic {
     pub path: String,
     /// Description of the error.
     pub message: String,
-    /// How to fix it.
+    /// Suggested fix.
     pub help: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub enum Severity {
     Warning,
 }
 
-/// Where the cause of a [`Diagnostic`] is.
+/// Location of the cause of a [`Diagnostic`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiagnosticOrigin {

@@ -22,10 +22,10 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
             let status = status.filter(|status| status.reason == event.reason);
             match status.map(|status| status.health) {
                 Some(health @ (Health::Degraded | Health::Denied | Health::Stopped)) => {
-                    warn!(topology, %health, reason, help, "topology is not well");
+                    warn!(topology, %health, reason, help, "topology unhealthy");
                 }
                 Some(health @ Health::Running) => {
-                    info!(topology, %health, note = reason, help, "topology is well");
+                    info!(topology, %health, note = reason, help, "topology healthy");
                 }
                 Some(Health::Starting) | None => {
                     debug!(topology, reason, "topology is starting or removed");

@@ -91,15 +91,13 @@ pub enum ReloadError {
     #[error(transparent)]
     Plugin(#[from] StartError),
     /// Changed keys need a restart of the daemon. (operator)
-    #[error("{} cannot be changed by a reload: restart the host", .0.join(", "))]
+    #[error("{} cannot be changed by a reload; restart cluster-host", .0.join(", "))]
     RestartRequired(Vec<&'static str>),
     /// The host was started by a Rust program, without a configuration file.
-    #[error(
-        "the host has no configuration file to reload: call `HostHandle::apply` in the program that embeds it"
-    )]
+    #[error("there is no configuration file to reload; call `HostHandle::apply` in the embedding program")]
     NoFile,
     /// The host is stopping.
-    #[error("the host is stopping")]
+    #[error("cluster-host is stopping")]
     Stopping,
     /// The thread that checks the configuration failed.
     #[error("bug: the check of the configuration failed: {0}")]

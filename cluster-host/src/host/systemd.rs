@@ -122,7 +122,7 @@ impl SystemdNotifier {
 
     fn status(host: &HostHandle) -> String {
         let is_refused = host.reload_refused().is_some_and(|refused| *refused.borrow());
-        let refused = if is_refused { "reload refused, runs as before: " } else { "" };
+        let refused = if is_refused { "reload refused, configuration unchanged: " } else { "" };
         format!("STATUS={refused}{}", status_line(&host.log().snapshot().1))
     }
 

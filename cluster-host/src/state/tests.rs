@@ -56,7 +56,7 @@ fn event(revision: u64) -> Event {
     let is_gone = revision.is_multiple_of(13);
     let reason = revision.is_multiple_of(3).then(|| format!("at {revision}, \"quoted\"\n").into());
     let member = (!is_gone).then(|| {
-        let link = [
+        let connections = [
             ConnectionState::None,
             ConnectionState::Down,
             ConnectionState::Connecting,
@@ -66,7 +66,7 @@ fn event(revision: u64) -> Event {
         let states = [MemberState::Discovered, MemberState::Up, MemberState::Down, MemberState::Leaving];
         let report = MemberTopology {
             name: "t".parse().unwrap(),
-            connection: link[pick(5)],
+            connection: connections[pick(5)],
             since: at(revision),
             reason: reason.clone(),
             removed_at: None,

@@ -25,7 +25,7 @@ pub struct ConfigError {
     pub path: String,
     /// Description of the error.
     pub message: String,
-    /// How to fix it.
+    /// Suggested fix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }

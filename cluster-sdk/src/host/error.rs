@@ -20,7 +20,7 @@ pub enum LoadError {
     )]
     Interface(u32),
     /// The plugin was built with an incompatible version of `abi_stable`.
-    #[error("plugin was built with an abi_stable that this host cannot read: {0}")]
+    #[error("plugin was built with an abi_stable that this program cannot read: {0}")]
     AbiStable(String),
     /// The plugin does not describe its tables.
     #[error("plugin does not describe its tables")]

@@ -98,19 +98,18 @@ fn invalid_templates_have_errors_with_suggestions() {
         ),
         (
             "@{ip}",
-            r#""@{ip}" makes no names of nodes: node name "@x" is not of the form name@host"#.to_owned(),
+            r#""@{ip}" does not produce valid node names: node name "@x" is not of the form name@host"#.to_owned(),
         ),
         (
             "a b@{ip}",
-            r#""a b@{ip}" makes no names of nodes: node name "a b@x" has white space or a control character"#
+            r#""a b@{ip}" does not produce valid node names: node name "a b@x" has white space or a control character"#
                 .to_owned(),
         ),
     ] {
         assert_eq!(parse(text).unwrap_err(), reason);
     }
     for text in ["{ip", "ip}@{ip}", "a@{}", "a@{{ip}}", "a@{ip}}"] {
-        let reason =
-            format!("{text:?} has a brace that opens no placeholder or closes none: write one as {{ip}}");
+        let reason = format!("{text:?} has an unmatched brace; write a placeholder as {{ip}}");
         assert_eq!(parse(text).unwrap_err(), reason);
     }
     assert!("{whatever.there:is}@{x}".parse::<NameTemplate>().is_ok());

@@ -77,7 +77,7 @@ async fn long_retry_after_pauses_all_requests_to_the_server() {
 
 /// With a paused clock of tokio, delays take no time, and responses do not time out.
 #[tokio::test(start_paused = true)]
-async fn delays_pass_at_once_with_a_paused_clock() {
+async fn delays_take_no_time_with_a_paused_clock() {
     let server = Server::http(|asked| match asked.line.as_str() {
         "GET /quiet" => Reply::new(503, "").header("retry-after", "3600"),
         "GET /busy" => Reply::new(503, "").header("retry-after", "4"),

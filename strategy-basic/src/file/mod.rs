@@ -37,7 +37,7 @@ pub struct File;
 parser_options! {
     /// Options of the `file` strategy, which reads the nodes from a file, as JSON or one name per line. The file is
     /// watched, and changes take effect immediately. If the file is missing or invalid, the known nodes stay and the
-    /// topology is degraded. To change the file, write a new one next to it and rename it: a file that is modified in
+    /// topology is degraded. To change the file, write a new one next to it and rename it. A file that is modified in
     /// place can be read while it is incomplete.
     pub struct FileConfig {
         /// Absolute path of the file, for example "/etc/cluster/nodes". Required. Symbolic links are followed and

@@ -43,7 +43,7 @@ pub struct ErlangConfig {
     #[serde(deserialize_with = "port")]
     pub port: Option<u16>,
     /// Whether to disconnect a node that still runs, but is no longer reported by any strategy (sidecar): "auto",
-    /// "always" or "never". With "auto", the node is disconnected only if this cannot affect other connections: since
+    /// "always" or "never". With "auto", the node is disconnected only if this cannot affect other connections. Since
     /// OTP 25, `prevent_overlapping_partitions` answers the loss of one connection to a running node by closing all
     /// others. Default "auto".
     pub disconnect_live: DisconnectLive,

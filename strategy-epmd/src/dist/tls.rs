@@ -64,7 +64,7 @@ pub(crate) struct TlsConfig {
     /// Trusted CA certificates. Required with `verify_peer`. The CA certificates of the system are never used.
     cacertfile: Option<PathBuf>,
     /// Verification of other nodes: `verify_peer` or `verify_none`. With `verify_none`, connections are encrypted, but
-    /// an attacker on the network can impersonate a node and read and change all traffic: the cookie does not protect
+    /// an attacker on the network can impersonate a node and read and change all traffic. The cookie does not protect
     /// the connection. Incoming connections then need no certificate, and `cacertfile` has no effect. `verify_none` is
     /// the default of BEAM nodes up to OTP 25. Default `verify_peer`.
     #[serde(default)]

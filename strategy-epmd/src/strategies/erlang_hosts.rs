@@ -23,7 +23,7 @@ use super::{
 use crate::epmd::{EpmdClient, EpmdError, default_port};
 
 /// Maximum number of hosts that are queried at the same time.
-const HOSTS_AT_ONCE_MAX: usize = 16;
+const CONCURRENT_HOSTS_MAX: usize = 16;
 /// Time limit for all queries to one host.
 const HOST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of rounds in which the result is partial because a host was never reached. After a restart of this strategy,
@@ -148,7 +148,7 @@ async fn query_hosts(hosts: Vec<String>, port: u16, lister: &NodeLister) -> Resp
             (host, answer)
         }
     });
-    node_lister::run_concurrently(HOSTS_AT_ONCE_MAX, queries).await.into_iter().collect()
+    node_lister::run_concurrently(CONCURRENT_HOSTS_MAX, queries).await.into_iter().collect()
 }
 
 impl HostTable {

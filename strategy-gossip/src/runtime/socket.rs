@@ -167,11 +167,11 @@ mod tests {
         a.ready(true).await.unwrap();
         assert!(a.try_send(b"hello", group(&config)).unwrap());
         assert!(a.try_send(b"other", group(&other)).unwrap());
-        for (open, heard) in [(&a, "hello"), (&b, "hello"), (&c, "other")] {
+        for (open, expected) in [(&a, "hello"), (&b, "hello"), (&c, "other")] {
             let mut buffer = [0; 16];
             open.ready(false).await.unwrap();
             let (bytes, _) = open.try_receive(&mut buffer).unwrap().unwrap();
-            assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), heard);
+            assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), expected);
             assert_eq!(open.try_receive(&mut buffer).unwrap(), None);
         }
     }

@@ -66,7 +66,7 @@ fn accepts_one_or_several_namespaces() {
 
 /// Each error contains the key and a suggested fix.
 #[test]
-fn reports_all_errors_at_once() {
+fn reports_all_errors_together() {
     let check =
         |value: Value| parse(value).unwrap_err().iter().map(|error| format!("{error}\n")).collect::<String>();
     expect_test::expect![[r#"

@@ -216,7 +216,7 @@ fn load_grows_with_the_number_of_clients() {
             server.has_table("cluster_nodes")
                 && count("SELECT count(*) FROM cluster_nodes") >= f64::from(clients)
         });
-        // What the starts have caused ends after ten seconds.
+        // The load of the starts ends after ten seconds.
         let pass = |seconds| {
             let begin = now();
             wait_until("the time to pass", || begin.elapsed().as_secs() >= seconds);

@@ -51,7 +51,7 @@ fn a_retained_connection_is_unmanaged() {
                 tcp up, 0 failures, next None
                     kept: it would cost others
                     0.0 None
-            unclaimed of t
+            unmanaged of t
                 ["a"]
             wait 1000 s
             t +[a:1.2] -[]
@@ -108,7 +108,7 @@ fn a_retained_connection_is_used_if_its_node_returned() {
             tcp answers a kept
             t +[a:1.2] -[]
                 0.0 node_updated a:1.2 up t=up
-            unclaimed of t
+            unmanaged of t
                 []
             explain a
                 by t: a@h{".address": "1.2"} since 0.0 renewed 0.0 expires None

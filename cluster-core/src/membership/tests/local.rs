@@ -35,8 +35,8 @@ fn reports_about_the_local_node_are_ignored() {
                 0.0 node_up a up t=up
             t +[me~eu] -[]
             tcp up me
-            tcp links [a me]
-            unclaimed of t
+            tcp lists [a me]
+            unmanaged of t
                 []
             t is [a]
             t is [a]

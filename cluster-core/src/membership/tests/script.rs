@@ -267,14 +267,14 @@ impl fmt::Display for Op {
             Self::Forget(name) => write!(f, "forget {name}"),
             Self::Degraded(name, reason) => write!(f, "{name} degraded: {reason}"),
             Self::Explain(name) => write!(f, "explain {name}"),
-            Self::Unmanaged(name) => write!(f, "unclaimed of {name}"),
+            Self::Unmanaged(name) => write!(f, "unmanaged of {name}"),
             Self::RemoveConnector(id) => write!(f, "remove {}", connector(*id)),
             Self::Up(id, number, nodes) => write!(f, "{} up {nodes}{}", connector(*id), generation(number)),
             Self::Down(id, number, nodes) => {
                 write!(f, "{} down {nodes}{}", connector(*id), generation(number))
             }
             Self::Connections(id, number, nodes) => {
-                write!(f, "{} links [{nodes}]{}", connector(*id), generation(number))
+                write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))
             }
             Self::List(id, number, nodes) => {
                 write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))

@@ -58,7 +58,7 @@ pub(crate) fn member(name: &str) -> Member {
         ]
         .into(),
         since: at(1_234),
-        reason: Some("link lost: \"peer\" reset".into()),
+        reason: Some("connection lost: \"peer\" reset".into()),
     }
 }
 

@@ -318,7 +318,7 @@ async fn reload_returns_the_changes_or_the_reason_why_nothing_changed() {
     let refused = post(&server, "/v1/reload").await.unwrap_err();
     assert_eq!(
         (status(&refused), refused.to_string().as_str()),
-        (409, "node.name cannot be changed by a reload: restart the host")
+        (409, "node.name cannot be changed by a reload; restart cluster-host")
     );
     let refused = get(&server, "/v1/reload").await.unwrap_err();
     assert_eq!(status(&refused), 405);

@@ -111,7 +111,7 @@ impl Daemon {
         };
         let details = format!("{} is {}{failures}: {failure}", connection.connector, connection.state);
         let fix = reason.and_then(Reason::help);
-        let fix = fix.unwrap_or("fix the failed checks above; the daemon connects again by itself");
+        let fix = fix.unwrap_or("fix the failed checks above; the daemon reconnects automatically");
         Some(Check::fail("connection", details, fix))
     }
 }

@@ -68,13 +68,13 @@ pub(super) fn lock(args: &LockArgs, out: &mut dyn Write) -> Result<ExitCode> {
         writeln!(out, "{name} {version} {target}: sha256 {}{earlier}", plugin.sha256)?;
     }
     if before_text.as_ref() == Some(&text) {
-        writeln!(out, "{} says so already", path.display())?;
+        writeln!(out, "{} is up to date", path.display())?;
         return Ok(Exit::Success.into());
     }
     atomic_write(text.as_bytes(), &path, MODE).with_context(|| format!("writing {}", path.display()))?;
     writeln!(out, "{} is written", path.display())?;
     if signature_path(&path).exists() {
-        writeln!(out, "its signature is of what it was: run {}", sign_command(&path))?;
+        writeln!(out, "the lock file needs a new signature; run {}", sign_command(&path))?;
     }
     Ok(Exit::Success.into())
 }

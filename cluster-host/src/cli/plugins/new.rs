@@ -184,11 +184,11 @@ fn ensure_free(directory: &Path) -> Result<()> {
     let shown = directory.display();
     match fs::read_dir(directory) {
         Ok(mut entries) => {
-            ensure!(entries.next().is_none(), "{shown} is not empty: name another directory by --path");
+            ensure!(entries.next().is_none(), "{shown} is not empty; choose another directory with --path");
             Ok(())
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error).with_context(|| format!("{shown}: name another directory by --path")),
+        Err(error) => Err(error).with_context(|| format!("{shown}; choose another directory with --path")),
     }
 }
 

@@ -86,16 +86,16 @@ async fn prints_the_missing_members_after_the_timeout() {
     let (exit, line) = after_timeout(&server, |args| args).await;
     assert_eq!(exit, Exit::Negative);
     expect![[r#"
-        1 of 4 members is up after TIME; not up: n1@10.0.0.7 (down: link lost: "peer" reset); 2 more are not discovered; topology gossip (degraded: no route to host)
+        1 of 4 members is up after TIME; not up: n1@10.0.0.7 (down: connection lost: "peer" reset); 2 more are not discovered; topology gossip (degraded: no route to host)
     "#]].assert_eq(&line);
     let (_, json) = after_timeout(&server, |args| WaitArgs { json: true, ..args }).await;
     expect![[r#"
-        {"reached":false,"wanted":4,"up":1,"missing":[{"name":"n1@10.0.0.7","state":"down","reason":"link lost: \"peer\" reset"}],"topologies":[{"name":"gossip","health":"degraded","reason":"no route to host"}]}
+        {"reached":false,"wanted":4,"up":1,"missing":[{"name":"n1@10.0.0.7","state":"down","reason":"connection lost: \"peer\" reset"}],"topologies":[{"name":"gossip","health":"degraded","reason":"no route to host"}]}
     "#]].assert_eq(&json);
     let office: TopologyName = "office".parse().unwrap();
     let (_, line) = after_timeout(&server, |args| WaitArgs { topology: Some(office.clone()), ..args }).await;
     expect![[r#"
-        0 of 4 members are up after TIME; not up: a@h (not in the topology), n1@10.0.0.7 (down: link lost: "peer" reset); 2 more are not discovered; topology office (does not exist)
+        0 of 4 members are up after TIME; not up: a@h (not in the topology), n1@10.0.0.7 (down: connection lost: "peer" reset); 2 more are not discovered; topology office (does not exist)
     "#]].assert_eq(&line);
 }
 

@@ -32,7 +32,7 @@ fn table_fits_the_terminal() {
         3 members: 2 up, 1 down
 
         NAME         STATE  SINCE  TOPOLOGIES        INCARNATION  ADDRESSES                     REASON
-        n1@10.0.0.7  down   58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  link lost: "peer" reset
+        n1@10.0.0.7  down   58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
         n2@h         up     60s    -                 -            -                             -
         n3@h         up     60s    -                 -            -                             -
     "#]].assert_eq(&shown(&watch, 6, 200));

@@ -30,11 +30,11 @@ fn a_crash_repeats_events_but_skips_none() {
         rig.apply(LINES);
         rig.wait_done("lines").await;
     });
-    let told = revisions(&rig.lines("lines"));
+    let delivered = revisions(&rig.lines("lines"));
     let mut first_times = Vec::new();
-    for revision in &told {
+    for revision in &delivered {
         let newest = first_times.last().copied().unwrap_or_default();
-        assert!(*revision <= newest + 1, "{revision} after {newest}: an event is missing in {told:?}");
+        assert!(*revision <= newest + 1, "{revision} after {newest}: an event is missing in {delivered:?}");
         if *revision == newest + 1 {
             first_times.push(*revision);
         }
@@ -93,8 +93,8 @@ fn sends_a_resync_if_the_log_cannot_continue_at_the_saved_position() {
             rig.wait_done("lines").await;
         });
         let reason = reason.replace("DIR", &rig.scratch.path().display().to_string());
-        let told = rig.lines("lines");
-        assert_eq!(told, [format!("0000000000000007:6:resync resync {reason}")], "{content:?}");
+        let delivered = rig.lines("lines");
+        assert_eq!(delivered, [format!("0000000000000007:6:resync resync {reason}")], "{content:?}");
         assert_eq!(rig.lines("state/hooks/lines.cursor"), ["0000000000000007:6"]);
     }
 }

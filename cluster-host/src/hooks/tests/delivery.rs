@@ -219,13 +219,13 @@ fn a_failure_contains_the_last_lines_of_the_output_without_secrets() {
         rig.apply(
             "[[on_event]]\nname = 'noisy'\nenv.TOKEN = 'hunter2'\n\
              command = ['sh', '-c', 'env > DIR/env; echo ignored; seq 9 >&2; echo no $TOKEN >&2; exit 3']\n\
-             [[on_event]]\nname = 'stdout'\ncommand = ['sh', '-c', 'echo said; kill -9 $$$$']\n",
+             [[on_event]]\nname = 'stdout'\ncommand = ['sh', '-c', 'echo printed; kill -9 $$$$']\n",
         );
         rig.publish(1);
         rig.wait("failures", |rig| rig.info("noisy").failed > 0 && rig.info("stdout").failed > 0).await;
         let reason = |name| rig.info(name).last_failure.unwrap().reason;
         assert_eq!(reason("noisy"), "\"sh\" failed with exit status: 3: 6 | 7 | 8 | 9 | no ***");
-        assert_eq!(reason("stdout"), "\"sh\" failed with signal: 9 (SIGKILL): said");
+        assert_eq!(reason("stdout"), "\"sh\" failed with signal: 9 (SIGKILL): printed");
         let mut names: Vec<_> =
             rig.lines("env").iter().map(|line| line.split('=').next().unwrap().to_owned()).collect();
         names.retain(|name| name.starts_with("CLUSTER_") || name.starts_with("CARGO") || name == "TOKEN");

@@ -132,7 +132,7 @@ async fn reports_start_reloads_and_nothing_after_the_stop() {
     fs::write(&file, "nonsense = 1\n").unwrap();
     host.handle().reload().await.unwrap_err();
     notifier.ready(host.handle()).await;
-    let refused = "READY=1\nSTATUS=reload refused, runs as before: 0 of 0 members up";
+    let refused = "READY=1\nSTATUS=reload refused, configuration unchanged: 0 of 0 members up";
     assert_eq!(manager.message().await, refused);
     fs::write(&file, "").unwrap();
     host.handle().reload().await.unwrap();
@@ -174,7 +174,7 @@ async fn the_status_shows_a_refused_reload() {
     let following = tokio::spawn(async move { notifier.follow(&handle).await });
     assert_eq!(manager.message().await, "STATUS=0 of 0 members up");
     host.handle().reload().await.unwrap_err();
-    assert_eq!(manager.message().await, "STATUS=reload refused, runs as before: 0 of 0 members up");
+    assert_eq!(manager.message().await, "STATUS=reload refused, configuration unchanged: 0 of 0 members up");
     host.stop().await;
     following.await.unwrap();
 }

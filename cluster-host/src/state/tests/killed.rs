@@ -241,9 +241,9 @@ fn kill_again_and_again(kills: usize) {
     for kill in 0..kills {
         let life = LIFE_MAX.mul_f64(random.f64());
         let is_early = kill % 8 == 0;
-        let said = self::kill(start(directory.path(), cursor, random.u64(..)), life, is_early);
+        let printed = self::kill(start(directory.path(), cursor, random.u64(..)), life, is_early);
         let before = cursor;
-        for line in said {
+        for line in printed {
             match (line.split_once(' '), cursor) {
                 (Some(("event", at)), Some(known)) => {
                     let next = Cursor { revision: known.revision + 1, ..known };

@@ -20,7 +20,7 @@ defmodule Hello.Greeter do
   end
 
   def handle_info({:nodedown, node}, state) do
-    Logger.info("#{node()}: goodbye #{node}")
+    Logger.info("#{node()}: lost #{node}")
     {:noreply, state}
   end
 

@@ -17,7 +17,7 @@ fn check(local: &str, config: Value, errors: &[&str]) {
 }
 
 #[test]
-fn reports_all_invalid_names_at_once() {
+fn reports_all_invalid_names_together() {
     let a = "a@10.0.0.5";
     check(a, json!({ "hosts": [a, "b@10.0.0.6", a] }), &[]);
     check("", json!({ "hosts": ["a@db1", "b@db1.example"], "timeout": "infinity" }), &[]);

@@ -1,4 +1,4 @@
-//! Scenarios with an API server that stops and continues. No node is removed by mistake.
+//! Scenarios with an API server that stops and continues. No running node is removed.
 
 use cluster_core::Health;
 use serde_json::json;

@@ -26,7 +26,7 @@ pub(super) enum PluginNameError {
     Begins(char),
     #[error("the name ends with {0:?}; it must end with a letter or a digit")]
     Ends(char),
-    #[error("the crate is called {prefix}NAME by itself: write {rest:?}")]
+    #[error("the prefix {prefix} is added automatically; write {rest:?}")]
     Prefixed { prefix: &'static str, rest: String },
     #[error("{NONE:?} is reserved for topologies without a connector; choose another name")]
     Reserved,
@@ -128,7 +128,7 @@ mod tests {
             ("2ec", "the name begins with '2'; it must begin with a letter"),
             ("-x", "the name begins with '-'; it must begin with a letter"),
             ("x-", "the name ends with '-'; it must end with a letter or a digit"),
-            ("strategy-ec2", "the crate is called strategy-NAME by itself: write \"ec2\""),
+            ("strategy-ec2", "the prefix strategy- is added automatically; write \"ec2\""),
             ("none", "\"none\" is reserved for topologies without a connector; choose another name"),
         ] {
             assert_eq!(text.parse::<PluginName>().unwrap_err().to_string(), reason);

@@ -30,7 +30,7 @@ pub(super) enum SdkError {
         "the directory does not contain {CRATE}; use a checkout of libcluster-rs, or its directory {CRATE}"
     )]
     NotThere,
-    #[error("it is no directory, and no version such as \"{}\"", env!("CARGO_PKG_VERSION"))]
+    #[error("the value is neither a directory nor a version such as \"{}\"", env!("CARGO_PKG_VERSION"))]
     Neither,
 }
 

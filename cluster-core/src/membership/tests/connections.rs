@@ -64,22 +64,22 @@ fn connections_to_unreported_nodes_are_unmanaged() {
             topology t by tcp
                 0.0 topology_changed t
             tcp up a b
-            unclaimed of t
+            unmanaged of t
                 ["a", "b"]
             wait 1000 s
             t is [a]
                 1000.0 node_discovered a discovered t=up
                 1000.0 node_up a up t=up
                 1000.0 topology_changed t
-            unclaimed of t
+            unmanaged of t
                 ["b"]
             tcp down b
-            unclaimed of t
+            unmanaged of t
                 []
             topology u by tcp
                 1000.0 topology_changed u
             tcp up c
-            unclaimed of u
+            unmanaged of u
                 ["c"]
         "#]],
     );
@@ -191,7 +191,7 @@ fn a_node_that_returns_while_it_is_disconnected_is_connected_again() {
                 0.0 topology_changed t
                 0.0 -> erl connect a
                 0.0 -> erl connect b
-            erl links [a b c d e f]
+            erl lists [a b c d e f]
                 0.0 node_up a up t=up
                 0.0 node_up b up t=up
                 0.0 node_up c up t=up
@@ -254,7 +254,7 @@ fn a_failed_disconnect_is_repeated_until_the_node_returns() {
             wait 1 s
                 0.7 -> tcp disconnect a
             tcp answers a failed: busy
-            unclaimed of t
+            unmanaged of t
                 []
             t +[a] -[]
                 1.0 node_discovered a discovered t=up
@@ -291,7 +291,7 @@ fn late_results_and_earlier_generations_are_ignored() {
             tcp up a (generation 3)
                 0.0 node_up a up t=up
             tcp down a (generation 2)
-            tcp links [] (generation 2)
+            tcp lists [] (generation 2)
             tcp answers a ok
             tcp down a (generation 3)
                 0.0 node_down a down t=down: it broke
@@ -336,7 +336,7 @@ fn a_new_generation_ends_the_earlier_connections() {
                 0.0 node_up c up u=up
             tcp up x (generation 2)
                 0.0 node_down a down t=down: its connector began a new generation of connections
-            erl links [b] (generation 2)
+            erl lists [b] (generation 2)
                 0.0 node_down c down u=down: the connector does not list it any more
         "#]],
     );

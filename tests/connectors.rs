@@ -98,7 +98,7 @@ fn logging_script(directory: &Path) -> (String, impl Fn() -> Vec<String>) {
 /// The last argument of a command is the node name. Its exit code is the result, and its standard error is the reason
 /// of a failure. The local node is not connected, and no node is disconnected when the daemon stops.
 #[test]
-fn exec_connects() {
+fn exec_connects_nodes_with_commands() {
     let plugins = Plugins::with(&[FAULTY]);
     let scratch = private_directory();
     let (connect, journal) = logging_script(scratch.path());
