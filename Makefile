@@ -45,7 +45,7 @@ demo: ## Run a cluster of three nodes on this machine, and kill one of them
 
 # Sets of tests. CONTRIBUTING.md describes which tests are in each set.
 TEST := tests demo test-elixir
-LINT := fmt clippy doc deny
+LINT := fmt wording clippy doc deny
 LONG := tests:test-all ec2 publishable
 
 .PHONY: test
@@ -53,7 +53,7 @@ test: setup-tests ## Run the tests, in less than ten minutes
 	scripts/checks.py $(TEST)
 
 .PHONY: lint
-lint: ## Check the format, Clippy, the documentation and the licences of dependencies
+lint: ## Check the format, the wording, Clippy, the documentation and the licences of dependencies
 	scripts/checks.py $(LINT)
 
 .PHONY: test-all
@@ -82,6 +82,10 @@ setup-test-all: ## Install the Debian packages that `make test-all` needs
 .PHONY: fmt
 fmt: ## Check the format of the code
 	$(CARGO) fmt --all --check
+
+.PHONY: wording
+wording: ## Check all files for banned words, and the guide for long sentences
+	scripts/wording.py
 
 .PHONY: clippy
 clippy: ## Check the code with Clippy, including the benchmarks
