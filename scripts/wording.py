@@ -15,7 +15,8 @@ GENERATED_DIRECTORY = re.compile(r"\.git|dist|(.*/)?(target|_build|deps)")
 
 # Patterns, and what to write instead. They also apply to the words of names in snake case.
 BANNED = {
-    r"(?<![\"`:])nobody|somebody|everybody|anybody|whoever|whom": "no node, another process, any client",
+    # `nobody` is also the name of a user.
+    r"(?<!:)nobody(?![\"`\\])|somebody|everybody|anybody|whoever|whom": "no node, another process, any client",
     r"(?-i:(?<![\w,] )Who (has|is|does|can|may|\w+s))": "a noun as the subject",
     r"says|said|tells|told|hears?|heard": "reports, prints, logs, receives",
     r"mend(s|ed)?|remed(y|ies)": "fix",

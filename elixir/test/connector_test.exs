@@ -9,7 +9,7 @@ defmodule ConnectorTest do
 
   test "a failed connection has a reason" do
     a = start("a")
-    assert run(a, "connect", "unknown@127.0.0.1").error =~ "nobody is not registered at epmd on 127.0.0.1"
+    assert run(a, "connect", "unknown@127.0.0.1").error =~ "unknown is not registered at epmd on 127.0.0.1"
     assert run(a, "connect", "shop@localhost").error =~ "short host name"
     b = start("b")
     call(b, :erlang, :set_cookie, [:other])
