@@ -47,6 +47,8 @@ pub struct Postgres {
 struct Change {
     node: Node,
     is_alive: bool,
+    /// Whether the entry has expired, and no node has marked it yet. Its renewal would not count as a change.
+    is_overdue: bool,
     /// Whether a notification must have arrived by now.
     is_settled: bool,
 }
@@ -160,11 +162,13 @@ impl Registry for Postgres {
             self.nodes.clear();
         }
         self.listed_at = Instant::now();
-        let mut is_surprised = false;
+        let (mut is_surprised, mut has_overdue) = (false, false);
         for change in rows.iter().filter_map(Change::from_row) {
+            has_overdue |= change.is_overdue;
             is_surprised |= self.apply(change);
         }
-        if let Some(row) = rows.first() {
+        // Overdue entries are read again until they are renewed or marked.
+        if let Some(row) = rows.first().filter(|_| !has_overdue) {
             self.listed_until = row.get(0);
         }
         if is_surprised && !is_first && self.is_notified && changes == self.changes {
@@ -189,7 +193,7 @@ impl Registry for Postgres {
 impl Postgres {
     /// Applies a change. Returns whether a notification must have arrived for it.
     fn apply(&mut self, change: Change) -> bool {
-        let Change { node, is_alive, is_settled } = change;
+        let Change { node, is_alive, is_settled, .. } = change;
         let known = self.nodes.get(node.name()).map(|(known, _)| known);
         let is_new = if is_alive { known != Some(&node) } else { known.is_some() };
         if is_new && is_alive {
@@ -232,7 +236,7 @@ impl Change {
             node = node.with_leaving();
         }
         let is_alive = state != "expired" && row.get::<_, bool>(6);
-        Some(Self { node, is_alive, is_settled: row.get(7) })
+        Some(Self { node, is_alive, is_overdue: state == "up" && !is_alive, is_settled: row.get(7) })
     }
 }
 

@@ -61,6 +61,27 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
     .unwrap();
 }
 
+/// After an outage, all entries have expired. A node can renew its entry before any other node has marked it.
+#[test]
+fn an_expired_entry_is_found_when_it_is_renewed() {
+    let server = Postgres::start();
+    let _a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": NEVER }));
+    wait_until("the entry", || {
+        server.has_table("cluster_nodes") && server.run("SELECT name FROM cluster_nodes") == "a@h"
+    });
+    server.run(
+        "UPDATE cluster_nodes SET name = 'b@h', changed_at = now() - interval '1 minute', expires_at = now()",
+    );
+    // A daemon without a name writes nothing, so it marks no entry.
+    let mut options = TestOptions::default();
+    options.local.name = None;
+    let reader =
+        options.registry::<Strategy>(json!({ "url": server.url(), "heartbeat_interval": "500ms" })).unwrap();
+    reader.wait_for_report(|_| true).unwrap();
+    server.run("UPDATE cluster_nodes SET expires_at = now() + interval '1 hour'");
+    wait_for_node(&reader, "b@h");
+}
+
 #[test]
 fn notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
