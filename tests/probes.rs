@@ -58,6 +58,7 @@ fn is_ready_when_enough_members_are_up() {
     let ready = "ready = { min_members = 3, once = false }\n";
     let bob = lan.start_with(format!("{strict_line}{ready}{}", lan.config(BOB, quick)));
     wait_response(&alice, port, "/healthz", 200, "ok");
+    alice.wait_topology("lan", "the first heartbeats", |topology| topology["answered"] == true);
     wait_response(&alice, port, "/ready", 503, "not ready: 2 of at least 3 members are up");
     let (code, line) = cli(&alice, "ready");
     assert_eq!((code, line.as_str()), (Some(1), "not ready: 2 of at least 3 members are up\n"));

@@ -32,7 +32,8 @@ fn config(head: &str, topologies: &[(&str, &[&str], &str)]) -> String {
     format!("{head}[node]\nname = \"{SELF}\"\n{}", topologies.iter().map(topology).collect::<String>())
 }
 
-const NONE: &str = "connect = \"none\"";
+/// Options of a topology without connections, whose missing nodes are removed immediately.
+const NONE: &str = "connect = \"none\"\nprune = { after = \"0s\" }";
 
 fn start(plugins: &Plugins, config: String) -> Host {
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
@@ -118,6 +119,21 @@ fn peers_keep_a_node_whose_topology_is_replaced() {
         }
     }
     check_only_lost(&bob, &[]);
+}
+
+/// Other nodes do not answer a node that they know. So the new topology has to wait for their next heartbeats.
+#[test]
+fn a_renamed_gossip_topology_keeps_its_members() {
+    let lan = Lan::new();
+    let before = format!("{MANUAL}{}", lan.config(SELF, ""));
+    let (host, other) = (lan.start_with(before.clone()), lan.start(B, "heartbeat_interval = \"1s\""));
+    host.wait_up(&[SELF, B]);
+    other.wait_up(&[SELF, B]);
+    reload(&host, &before.replace("topologies.lan", "topologies.office"));
+    host.wait("the end of the old topology", |view| {
+        view.members.get(B).is_some_and(|member| member["topologies"][0]["name"] == "office")
+    });
+    check_only_lost(&host, &[]);
 }
 
 /// After a change of the strategy's options, nodes of both results stay up. The others leave with the first new
@@ -378,7 +394,7 @@ fn reload_repeatedly(times: usize) -> [Vec<u64>; 3] {
         let gossip = lan.config(SELF, &format!("heartbeat_interval = \"{}ms\"", 200 + round % 2));
         let nodes = [A.to_owned(), format!("n{}@127.0.0.1", round % 3)];
         format!(
-            "{MANUAL}{gossip}[topologies.one]\nstrategy = \"fixed\"\nconnect = \"none\"\nopts = {{ isolation = \"in-process\" }}\nconfig = {{ nodes = {nodes:?} }}\n"
+            "{MANUAL}{gossip}[topologies.one]\nstrategy = \"fixed\"\n{NONE}\nopts = {{ isolation = \"in-process\" }}\nconfig = {{ nodes = {nodes:?} }}\n"
         )
     };
     let host = lan.start_with(text(0));

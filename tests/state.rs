@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::{
     api::Following,
     host::{BASIC, FAULTY, Host, Launch, Plugins, cluster_host, outcome},
+    lan::Lan,
 };
 
 const SELF: &str = "self@127.0.0.1";
@@ -127,6 +128,22 @@ fn no_member_leaves_when_the_daemon_restarts() {
         assert_eq!(after["complete"], true);
         assert_eq!(names(after), names(&before));
     }
+}
+
+/// The other node is frozen while the daemon starts, so it cannot answer the first heartbeat.
+#[test]
+fn the_first_resync_waits_for_the_heartbeats_of_other_nodes() {
+    let (lan, node) = (Lan::new(), "a@127.0.0.1");
+    let other = lan.start(node, "");
+    other.wait_up(&[node]);
+    other.signal(Signal::STOP);
+    let host = lan.start(SELF, "heartbeat_interval = \"10s\"");
+    host.wait_for("the first heartbeat", || (host.counter("lan", "datagrams_own") > 0).then_some(()));
+    assert_eq!(host.members()["complete"], false);
+    let mut client = Following::start(&host, None);
+    other.signal(Signal::CONT);
+    assert_eq!(names(&client.until("resync", None)[0]), [node, SELF]);
+    host.wait_topology("lan", "the end of the wait", |topology| topology["answered"] == true);
 }
 
 /// After a restart, the daemon connects the restored members although discovery fails. The API and `explain` show that

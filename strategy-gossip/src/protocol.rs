@@ -72,8 +72,6 @@ pub struct Protocol {
     requested_pages: Vec<(NodeName, String)>,
     /// Start of the current second, and the number of pages that were sent in it.
     sent_pages: (Instant, u32),
-    /// Timestamp of the last datagram that was sent.
-    timestamp: u64,
     other_clusters: BTreeSet<String>,
     random: fastrand::Rng,
     buffer: Vec<u8>,
@@ -94,7 +92,6 @@ impl Protocol {
             fetched_at: None,
             requested_pages: Vec::new(),
             sent_pages: (now.instant, 0),
-            timestamp: 0,
             other_clusters: BTreeSet::new(),
             random: fastrand::Rng::with_seed(seed),
             buffer: Vec::new(),
@@ -304,10 +301,8 @@ impl Protocol {
     }
 
     fn seal(&mut self, now: Now, content: &Content<'_>) -> Option<Vec<u8>> {
-        // Each timestamp must be greater than the last one, otherwise receivers ignore it.
-        self.timestamp = millis(now.wall).max(self.timestamp.saturating_add(1));
         let message = Message::of(&self.local, content.clone())?;
-        Some(self.protection.as_ref()?.seal(&message, self.timestamp))
+        Some(self.protection.as_ref()?.seal(&message, self.replays.next_timestamp(now.wall)))
     }
 
     /// Returns a request for the next page of the member list, if one is due.

@@ -414,7 +414,7 @@ fn a_node_that_is_not_present_only_receives() {
 #[test]
 fn problems_with_the_socket_are_reported_with_a_fix_and_end() {
     let holder = UdpSocket::bind("0.0.0.0:0").unwrap();
-    let net = Net::new(8).with("port", json!(holder.local_addr().unwrap().port()));
+    let net = Net::new(8).frequent().with("port", json!(holder.local_addr().unwrap().port()));
     let host = net.start(node("a@127.0.0.1", 1));
     let wait_for_reason = |host: &TestHost, text: &str| {
         host.wait_for_status(|status| {

@@ -56,7 +56,7 @@ pub(crate) struct Topology {
     /// Why the last report was refused.
     pub(crate) refusal: Option<Reason>,
     /// Time after which a node is silent that was not reported again, if the last report has one.
-    pub(super) ttl: Option<Duration>,
+    pub(crate) ttl: Option<Duration>,
     /// Since when reports can arrive: the strategy runs, and the daemon was not frozen.
     listening_since: Option<Instant>,
     /// Next search for silent nodes, and for nodes to remove. Never too late, but maybe too early.

@@ -71,6 +71,7 @@ impl Membership {
             health,
             reason,
             answered: topology.has_answered,
+            heartbeat_timeout_ms: topology.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
             missing: missing.take(NAMES_SHOWN_MAX).collect(),
             unmanaged: unmanaged.take(NAMES_SHOWN_MAX).cloned().collect(),
         }

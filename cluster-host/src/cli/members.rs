@@ -1,6 +1,6 @@
 //! `cluster-host members`
 
-use std::io::Write;
+use std::{io::Write, time::Duration};
 
 use clap::Args;
 use cluster_client::Members;
@@ -38,8 +38,15 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
         return watch::run(client, args.json, out).await;
     }
     let response = client.get("/v1/members").await?;
+    let topologies = if args.json { Vec::new() } else { client.topologies().await?.topologies };
     show(out, &response, args.json, |out| {
         let members: Members = response.json()?;
-        Ok(member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?)
+        member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?;
+        for topology in &topologies {
+            if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {
+                writeln!(out, "\nheartbeat time-out of {}: {timeout:?}", topology.name)?;
+            }
+        }
+        Ok(())
     })
 }

@@ -101,7 +101,10 @@ fn send_events(runtime: &Handle, mut events: Subscription<Event, Snapshot>) {
             }
             Delivery::Resync { snapshot, reason, .. } => {
                 let members = snapshot.members.values().cloned().collect();
-                send(&Resync::new(end, members, reason.map(|reason| reason.to_string()), clock::now().wall))
+                let reason = reason.map(|reason| reason.to_string());
+                let mut resync = Resync::new(end, members, reason, clock::now().wall);
+                resync.complete = snapshot.is_complete();
+                send(&resync)
             }
         };
         if sent.is_err() {

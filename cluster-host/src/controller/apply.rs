@@ -136,7 +136,7 @@ impl Controller {
     /// Removes the topologies whose members need not stay any longer, and the connectors that no topology uses.
     pub(super) fn remove_due(&mut self) {
         let now = clock::now();
-        for name in self.active.take_due(now.instant) {
+        for name in self.active.take_due(&self.membership.snapshot(), now.instant) {
             self.ctx.status.remove(&name);
             self.membership.remove_topology(&name, now);
         }

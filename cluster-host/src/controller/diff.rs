@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use cluster_core::{NodeName, TopologyName, membership::ConnectorId};
+use cluster_core::{NodeName, Snapshot, TopologyName, membership::ConnectorId};
 use cluster_plugin::CodeId;
 
 use super::desired::{DesiredConnector, DesiredState, DesiredTopology};
@@ -94,7 +94,7 @@ pub(super) struct ActiveConnector {
 /// A removed topology whose members stay for now.
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
-    /// Added topologies that have not reported yet.
+    /// Added topologies that must answer first.
     pub(super) awaited: BTreeSet<TopologyName>,
     pub(super) deadline: Instant,
 }
@@ -248,16 +248,12 @@ impl ActiveState {
         self.removals.values().map(|removal| removal.deadline).min()
     }
 
-    /// Records that a topology has reported.
-    pub(super) fn on_report(&mut self, name: &TopologyName) {
-        for removal in self.removals.values_mut() {
-            removal.awaited.remove(name);
-        }
-    }
-
     /// Takes the removed topologies whose members need not stay any longer.
-    pub(super) fn take_due(&mut self, now: Instant) -> Vec<TopologyName> {
-        let is_due = |removal: &PendingRemoval| removal.awaited.is_empty() || removal.deadline <= now;
+    pub(super) fn take_due(&mut self, snapshot: &Snapshot, now: Instant) -> Vec<TopologyName> {
+        let has_answered =
+            |name: &TopologyName| snapshot.topologies.get(name).is_none_or(|status| status.answered);
+        let is_due =
+            |removal: &PendingRemoval| removal.awaited.iter().all(has_answered) || removal.deadline <= now;
         let due = self.removals.extract_if(.., |_, removal| is_due(removal));
         due.map(|(name, _)| name).collect()
     }

@@ -213,11 +213,7 @@ impl Controller {
                 for report in pending.reports {
                     // The status of the topology shows why nodes were refused.
                     let refused = self.membership.handle_report(&topology, report, clock::now());
-                    let is_accepted = refused == Ok(0);
-                    self.ctx.status.record_view(&topology, is_accepted);
-                    if is_accepted {
-                        self.active.on_report(&topology);
-                    }
+                    self.ctx.status.record_view(&topology, refused == Ok(0));
                 }
             }
         }

@@ -344,7 +344,7 @@ impl Peers {
         self.reported_at = Some(now);
         self.remove_silent(now);
         let alive = self.peers.values().filter(|peer| !peer.has_left);
-        let timeout = alive.map(|peer| self.timeout(peer.interval)).max();
+        let timeout = alive.map(|peer| peer.interval).max().map(|interval| self.timeout(interval));
         Some(Changes {
             part: None,
             ttl: Some(timeout.unwrap_or(self.heartbeat_timeout)),

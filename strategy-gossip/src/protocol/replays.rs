@@ -24,6 +24,8 @@ pub(super) struct Replays {
     latest: HashMap<NodeName, [u64; 2]>,
     /// Time when old timestamps were last removed.
     cleaned_at: u64,
+    /// Timestamp of the last datagram that was sent.
+    sent_at: u64,
 }
 
 /// Why a message is ignored.
@@ -45,7 +47,16 @@ impl Replays {
     pub(super) fn new(clock_skew_max: Duration, now: SystemTime) -> Self {
         let clock_skew_max_ms = u64::try_from(clock_skew_max.as_millis()).unwrap_or(u64::MAX);
         let started_at = millis(now);
-        Self { clock_skew_max_ms, started_at, latest: HashMap::new(), cleaned_at: started_at }
+        Self { clock_skew_max_ms, started_at, latest: HashMap::new(), cleaned_at: started_at, sent_at: 0 }
+    }
+
+    /// Returns the timestamp for a datagram to send. It is greater than the last one, unless the clock was set back so far
+    /// that no node would accept that.
+    pub(super) fn next_timestamp(&mut self, now: SystemTime) -> u64 {
+        let now = millis(now);
+        let next = now.max(self.sent_at.saturating_add(1));
+        self.sent_at = if next - now > self.clock_skew_max_ms { now } else { next };
+        self.sent_at
     }
 
     /// Checks the timestamp of an authenticated message.
@@ -60,6 +71,8 @@ impl Replays {
         if timestamp.abs_diff(now) > self.clock_skew_max_ms {
             return Err(Refusal::ClockSkew);
         }
+        // The clock may have been ahead at the start.
+        self.started_at = self.started_at.min(now);
         if timestamp.saturating_add(BEFORE_START_MAX_MS) < self.started_at {
             return Err(Refusal::Duplicate);
         }
@@ -79,12 +92,13 @@ impl Replays {
         Ok(())
     }
 
-    /// Removes old timestamps. Messages with such a timestamp are rejected because of the clock.
+    /// Removes timestamps that differ too much from the clock. Messages with such a timestamp are rejected anyway.
     fn clean(&mut self, now: u64) {
         if now.abs_diff(self.cleaned_at) > self.clock_skew_max_ms {
             self.cleaned_at = now;
-            let oldest = now.saturating_sub(self.clock_skew_max_ms);
-            self.latest.retain(|_, [libcluster, daemon]| (*libcluster).max(*daemon) >= oldest);
+            self.latest.retain(|_, [libcluster, daemon]| {
+                now.abs_diff(*libcluster.max(daemon)) <= self.clock_skew_max_ms
+            });
         }
     }
 }

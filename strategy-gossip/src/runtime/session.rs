@@ -50,6 +50,8 @@ pub(super) struct Session {
     secret_due: Instant,
     /// Time when the last heartbeat was received, or when the socket was opened.
     received_at: Instant,
+    /// End of the first heartbeat interval, if it is in the future. Until then, nodes may still be unknown.
+    complete_at: Option<Instant>,
     health: Health,
     /// Address from which own heartbeats return.
     own_address: Option<Ipv4Addr>,
@@ -72,6 +74,7 @@ impl Session {
             secrets: Secrets::new(&config, kind),
             secret_due: now.instant,
             received_at: now.instant,
+            complete_at: now.instant.checked_add(config.heartbeat_interval.get()),
             health: Health::default(),
             own_address: None,
             local_since: now.instant,
@@ -150,12 +153,20 @@ impl Session {
             self.handle_silence(at);
         }
         self.health.handle_timeout(at);
+        self.complete_at.take_if(|due| at >= *due);
         match self.health.reason() {
             Some(reason) => self.ctx.degraded(reason),
+            None if self.complete_at.is_some() => {}
             None => self.ctx.healthy(),
         }
-        let due = [self.transport.retry_at(), self.protocol.poll_timeout(), self.silence_due()];
-        due.into_iter().chain([self.health.poll_timeout()]).flatten().fold(self.secret_due, Instant::min)
+        let due = [
+            self.transport.retry_at(),
+            self.protocol.poll_timeout(),
+            self.silence_due(),
+            self.health.poll_timeout(),
+            self.complete_at,
+        ];
+        due.into_iter().flatten().fold(self.secret_due, Instant::min)
     }
 
     fn read_secrets(&mut self, now: Instant) {

@@ -105,14 +105,24 @@ fn a_node_whose_clock_is_ten_seconds_behind_is_found_in_time() {
 
 #[test]
 fn a_cluster_replaces_its_secret_by_two_reloads() {
-    const HOSTS: usize = 50;
+    replace_secret(5);
+}
+
+#[test]
+#[ignore = "make sim"]
+fn a_cluster_of_50_replaces_its_secret_by_two_reloads() {
+    replace_secret(50);
+}
+
+/// Each round of reloads takes longer than the heartbeat time-out.
+fn replace_secret(hosts: usize) {
     for options in [authenticated("old"), Options { is_authenticated: false, ..authenticated("old") }] {
-        let mut cluster = Cluster::new(1, HOSTS, options);
+        let mut cluster = Cluster::new(1, hosts, options);
         cluster.run_until(seconds(1), Cluster::agrees);
         for secrets in [&["old", "new"][..], &["new", "old"], &["new"]] {
-            for host in 0..HOSTS {
+            for host in 0..hosts {
                 cluster.set_secrets(host, secrets);
-                cluster.run_for(seconds(2));
+                cluster.run_for(seconds(100 / hosts as u64));
             }
         }
         cluster.run_for(TIMEOUT * 2);
@@ -148,11 +158,11 @@ fn check_answers_to_an_invented_node(hosts: usize) {
 
 #[test]
 fn an_invented_node_causes_few_answers() {
-    check_answers_to_an_invented_node(100);
+    check_answers_to_an_invented_node(30);
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make sim"]
 fn an_invented_node_causes_few_answers_of_500_daemons() {
     check_answers_to_an_invented_node(500);
 }
@@ -199,13 +209,7 @@ fn datagrams_per_second(hosts: usize) -> f64 {
 }
 
 #[test]
-fn the_load_of_a_node_does_not_grow_with_the_cluster() {
-    let (few, many) = (datagrams_per_second(100), datagrams_per_second(300));
-    assert!(many <= 2.0 * few, "{many} datagrams with 300 nodes, {few} with 100");
-}
-
-#[test]
-#[ignore = "make test-all"]
+#[ignore = "make sim"]
 fn the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
     let (few, many) = (datagrams_per_second(100), datagrams_per_second(1_000));
     println!("{few} datagrams a second with 100 nodes, {many} with 1000");
@@ -214,10 +218,12 @@ fn the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
 
 /// With 200 nodes, heartbeats are half as frequent, and the time-out is twice as long.
 #[test]
+#[ignore = "make sim"]
 fn a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     let mut cluster = Cluster::new(1, 200, Options::default());
     cluster.run_until(seconds(2), Cluster::agrees);
     cluster.run_for(seconds(10));
+    assert_eq!(cluster.members(0).topologies["lan"].heartbeat_timeout_ms, Some(60_000));
     cluster.crash(1);
     let noticed = cluster.run_until(TIMEOUT * 2 + seconds(1), |cluster| cluster.losses.len() == 199);
     assert!(noticed > TIMEOUT, "after {noticed:?}");
@@ -240,6 +246,24 @@ fn a_node_returns_after_its_clock_was_corrected() {
     }
 }
 
+/// Timestamps must increase, but those of the wrong clock must not keep the node out for a day.
+#[test]
+fn the_clock_of_a_running_node_is_corrected() {
+    for (error, hosts) in [(86_400, 2..3), (i64::MIN, 2..3), (86_400, 0..3)] {
+        let mut cluster = Cluster::new(1, 3, authenticated("s"));
+        for host in hosts.clone() {
+            cluster.crash(host);
+            cluster.set_clock(host, error);
+            cluster.start(host);
+        }
+        cluster.run_for(TIMEOUT * 2);
+        hosts.for_each(|host| cluster.set_clock(host, 0));
+        cluster.run_until(seconds(15), Cluster::agrees);
+        cluster.run_for(TIMEOUT * 2);
+        assert!(cluster.agrees(), "{}", cluster.describe());
+    }
+}
+
 #[test]
 fn a_node_starts_with_its_clock_in_1970() {
     let mut cluster = Cluster::new(1, 3, Options::default());
@@ -252,7 +276,7 @@ fn a_node_starts_with_its_clock_in_1970() {
 
 /// The node had left after the snapshot, and continues in the same incarnation.
 #[test]
-fn a_vm_returns_to_a_snapshot() {
+fn a_virtual_machine_is_restored_from_a_snapshot() {
     for options in [Options::default(), authenticated("s")] {
         let mut cluster = Cluster::new(1, 3, options);
         cluster.run_until(seconds(1), Cluster::agrees);

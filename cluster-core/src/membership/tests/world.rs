@@ -470,14 +470,10 @@ impl World {
     /// Checks that the events lead to the statuses of the topologies, except for values that change without events.
     fn check_statuses(&self, snapshot: &Snapshot) {
         let shown = |(name, status): (&TopologyName, &Arc<TopologyStatus>)| {
-            let (unmanaged, missing) = (Vec::new(), Vec::new());
-            (
-                name.clone(),
-                TopologyStatus { answered: true, unmanaged, missing, ..TopologyStatus::clone(status) },
-            )
+            (name.clone(), status.health, status.reason.clone(), status.since)
         };
-        let replayed: BTreeMap<_, _> = self.replayed_topologies.iter().map(shown).collect();
-        let expected: BTreeMap<_, _> = snapshot.topologies.iter().map(shown).collect();
+        let replayed: Vec<_> = self.replayed_topologies.iter().map(shown).collect();
+        let expected: Vec<_> = snapshot.topologies.iter().map(shown).collect();
         assert_eq!(replayed, expected, "the events must lead to the topologies of the snapshot");
     }
 

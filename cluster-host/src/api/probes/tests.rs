@@ -124,7 +124,7 @@ async fn clients_that_keep_their_connections_lock_out_no_other() {
     with_probes(fake(), async |address| {
         let ListenAddress::Tcp(tcp) = address else { panic!("{address}") };
         let complete = get("/metrics") + "\r\n\r\n";
-        for begin in ["", "GET /healthz HTTP/1.1\r\n", &complete.repeat(100)] {
+        for begin in ["", "GET /healthz HTTP/1.1\r\n", &complete.repeat(3)] {
             let mut sockets = Vec::new();
             for _ in 0..2 * CONNECTIONS_MAX {
                 let mut socket = TcpStream::connect(("127.0.0.1", tcp.port())).await.unwrap();

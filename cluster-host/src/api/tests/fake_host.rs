@@ -106,6 +106,7 @@ pub(crate) fn topology() -> Topology {
             reason: Some("no route to host".into()),
             since: at(5_000),
             answered: true,
+            heartbeat_timeout_ms: None,
             missing: vec![missing("b@h")],
             unmanaged: vec!["x@h".parse().unwrap()],
         },

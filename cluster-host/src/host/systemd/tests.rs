@@ -66,6 +66,7 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
             reason: None,
             since: at(0),
             answered: true,
+            heartbeat_timeout_ms: None,
             missing: Vec::new(),
             unmanaged: Vec::new(),
         };

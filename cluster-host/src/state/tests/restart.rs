@@ -64,6 +64,7 @@ fn status() -> cluster_core::TopologyStatus {
         reason: None,
         since: at(1),
         answered: true,
+        heartbeat_timeout_ms: None,
         missing: Vec::new(),
         unmanaged: Vec::new(),
     }
