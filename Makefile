@@ -14,6 +14,8 @@ EC2 := examples/strategy-ec2
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(nproc))
 # Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
 export PROPTEST_RNG_SEED ?= 1
+# By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
+export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
 .PHONY: help
 help: ## List the targets
@@ -58,10 +60,10 @@ lint: ## Check the format, the wording, Clippy, the documentation and the licenc
 
 .PHONY: test-all
 test-all: setup-test-all ## Run test, lint, and tests that take long or need unusual tools
-	scripts/checks.py $(TEST) $(LINT) $(LONG) dist-test
+	scripts/checks.py $(TEST) $(LINT) $(LONG) simulation dist-test
 
 .PHONY: ci
-ci: setup-test-all ## Run test-all without the tests of the Debian package, which take ten minutes
+ci: setup-test-all ## Run test-all without the large simulations and the tests of the Debian package
 	scripts/checks.py $(TEST) $(LINT) $(LONG)
 
 # If a test fails, the output contains the command that repeats it with the same seed.
@@ -70,6 +72,15 @@ soak: export PROPTEST_RNG_SEED := $(shell echo $$SRANDOM)
 soak: export PROPTEST_CASES ?= 5000
 soak: setup-tests ## Run random tests with a new seed and many cases, and long load tests
 	scripts/checks.py tests tests:soak
+
+.PHONY: sim
+sim: export PROPTEST_CASES ?= 1000
+sim: ## Simulate large clusters, and 1,000 clusters with random faults
+	scripts/checks.py simulation
+
+.PHONY: simulation
+simulation:
+	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored
 
 .PHONY: setup-tests
 setup-tests: ## Install the Debian packages that `make test` needs

@@ -67,7 +67,7 @@ fn enter(closure: &str) {
         .args(namespaces)
         .args(["--", "setpriv", "--pdeathsig", "KILL", "--"])
         .arg(env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--test-threads", "1"])
+        .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads", "1"])
         .env(INSIDE, &end)
         .stdin(Stdio::null())
         .output()

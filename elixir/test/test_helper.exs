@@ -39,7 +39,7 @@ defmodule TestNode do
     handler = ~s([{handler,default,logger_std_h,\#{config=>\#{file=>"#{log}"}}}])
     apps = for app <- [:cluster_host, :elixir, :logger], do: Application.app_dir(app, "ebin")
     paths = Enum.flat_map(Keyword.get(options, :paths, apps), &["-pa", &1])
-    arguments = ~w(-setcookie test +S 1:1 +sbwt none -kernel logger #{handler}) ++ paths
+    arguments = ~w(-setcookie test -kernel logger #{handler}) ++ paths
 
     {:ok, peer, _} =
       :peer.start(%{

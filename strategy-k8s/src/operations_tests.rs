@@ -129,6 +129,8 @@ fn pods_are_up_if_they_are_ready_and_leaving_if_they_terminate() {
         "scale-10-to-0",
         "recreate-10",
         "rollout-of-3-without-surge",
+        "rollout-of-10-with-surge",
+        "evict-6-of-10",
         "crash-loop-among-3",
         "all-10-unready-for-20s",
     ] {

@@ -1,5 +1,5 @@
 #!/usr/bin/env escript
-%%! +B
+%%! +B +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 %% Sends and receives heartbeats like Cluster.Strategy.Gossip of libcluster, with the same socket options, encoding,
 %% encryption and times.
 %%

@@ -19,7 +19,7 @@ use super::need;
 use crate::host::private_directory;
 
 /// Arguments that save CPU time, because many nodes run on one machine.
-const ONE_SCHEDULER: &[&str] = &["+S", "1:1", "+sbwt", "none"];
+const ONE_SCHEDULER: &[&str] = &["+S", "1:1", "+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"];
 
 /// An Erlang node. It ends when this value is dropped or the thread of the test ends.
 pub(super) struct Beam {

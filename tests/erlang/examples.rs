@@ -40,7 +40,7 @@ impl Example {
         let mut command = tied(program);
         command.current_dir(self.path()).envs(self.variables(node)).env("LC_ALL", "C.UTF-8");
         // The test has started epmd. One scheduler saves CPU time, because several nodes share the machine.
-        command.env("ERL_FLAGS", "-start_epmd false +S 1:1 +sbwt none");
+        command.env("ERL_FLAGS", "-start_epmd false +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none");
         command.env_remove("ERL_AFLAGS").env_remove("ERL_ZFLAGS");
         command
     }

@@ -131,6 +131,7 @@ fn namespaced(directory: &Path) -> Command {
         .env("PATH", format!("{}:{}", host.parent().unwrap().display(), variable("PATH")))
         .env("HOME", directory)
         .env("LANG", "C.UTF-8")
+        .env("ERL_AFLAGS", variable("ERL_AFLAGS"))
         .env("CARGO_HOME", tools("CARGO_HOME", ".cargo"))
         .env("RUSTUP_HOME", tools("RUSTUP_HOME", ".rustup"))
         .env("CARGO_NET_OFFLINE", "true")
