@@ -99,6 +99,7 @@ fn joins_and_leaves(browser: &Browser, lan: &Lan, bob: &mut Node) {
     browser.wait("document.querySelector('.tile[data-name^=bob]').dataset.state === 'down'");
     browser.wait_text(".tile[data-name^=bob]", "down for");
     browser.wait_text("#events li[data-kind=node_down]", BOB);
+    browser.wait_text("#events li[data-kind=connect_failed]", BOB);
     browser.save_screenshot("visit-down");
 
     *bob = Node::start(lan, BOB);
@@ -114,7 +115,7 @@ fn filter(browser: &Browser) {
     assert_eq!(browser.value("document.querySelector('.tile').dataset.name"), CAROL);
     browser.press(key::ESCAPE);
     browser.wait("document.querySelectorAll('.tile').length === 3");
-    browser.press("nobody is called so");
+    browser.press("no such member");
     browser.wait_text("#empty", "No member matches");
     browser.press(key::ESCAPE);
     browser.wait("document.querySelectorAll('.tile').length === 3");
@@ -142,6 +143,7 @@ fn keyboard(browser: &Browser) {
     browser.wait_text("#drawer-body", "Reported by");
     browser.wait_text("#drawer-body .fact-box", "lan");
     browser.wait_text("#drawer-body", "tcp: up");
+    browser.wait_text("#drawer-body .attempts", "Connection refused");
     browser.save_screenshot("visit-explained");
     browser.press(key::RIGHT);
     browser.wait_text("#drawer-name", CAROL);

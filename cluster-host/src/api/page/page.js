@@ -128,7 +128,7 @@ function apply(event) {
 		if (event.node === selected) refreshExplanation();
 	} else if (event.topology) {
 		const topology = topologies.find(({ name }) => name === event.topology);
-		if (topology && event.health) Object.assign(topology, { health: event.health, reason: event.reason, help: event.help, since: event.at });
+		if (topology && event.status) Object.assign(topology, { help: null }, event.status);
 		refreshTopologies();
 	}
 	addEvent(event);
@@ -686,7 +686,7 @@ function fillCard(part, topology) {
 	setText(part.ways, `${waysOf(topology)}${topology.plugin ? ` · ${fileName(topology.plugin)}` : ''}`);
 	part.numbers.replaceChildren(
 		part.members,
-		make('span', 0, ticking(topology.since, 'for')),
+		make('span', 0, `${topology.health} `, ticking(topology.since, 'for')),
 		make('span', 0, ...(topology.last_report ? ['report ', ticking(topology.last_report)] : ['no report yet'])),
 		...(topology.restarts ? [make('span', 0, count(topology.restarts, 'restart'))] : []));
 	setText(part.reason, topology.reason ?? '');
@@ -797,8 +797,8 @@ function explanation({ member, reported_by: reports, connections }) {
 	parts.push(make('h3', 0, 'Connections'));
 	if (!connections.length) parts.push(make('p.note', 0, member?.self ? 'The local node needs no connection.' : 'Its topologies have no connector.'));
 	for (const connection of connections.slice(0, LIST_MAX)) {
-		const attempts = connection.attempts.toReversed().slice(0, LIST_MAX).map(({ at, failure }) =>
-			make('li', 0, make('time', { datetime: at, title: moment(at) }, clock(at)), failure ?? 'connected'));
+		const attempts = connection.attempts.toReversed().slice(0, LIST_MAX).map(({ at, reason }) =>
+			make('li', 0, make('time', { datetime: at, title: moment(at) }, clock(at)), reason ?? 'connected'));
 		parts.push(make('div.fact-box', 0, make('h4', 0, `${connection.connector}: ${connection.state}`), pairs([
 			['since', ticking(connection.since)], ['failures', connection.failures ? String(connection.failures) : ''],
 			['next attempt', connection.next_attempt && ticking(connection.next_attempt, 'in')], ['retained', connection.retained_reason]]),
