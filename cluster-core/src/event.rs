@@ -21,7 +21,7 @@ pub struct Event {
     pub kind: EventKind,
     /// Name of the node; absent for [`EventKind::TopologyChanged`].
     pub node: Option<NodeName>,
-    /// The member after the change; absent if it was removed.
+    /// The member after the change; `None` (null in JSON) if it was removed.
     pub member: Option<Arc<Member>>,
     /// Topology that caused the change.
     pub topology: Option<TopologyName>,
