@@ -7,12 +7,12 @@ mod redis;
 #[expect(dead_code, reason = "the tests of the crate use more of it")]
 mod server;
 
-use std::{fs, time::Duration};
+use std::{fs, net::TcpListener, time::Duration};
 
 use test_support::{now, wait_until};
 
 use self::server::Postgres;
-use crate::host::{Host, Launch, POSTGRES, Plugins};
+use crate::host::{Host, Launch, POSTGRES, Plugins, cluster_host};
 
 /// Seconds of an outage, after which a node without heartbeats would be down.
 const OUTAGE: u64 = 10;
@@ -48,16 +48,22 @@ impl Store for Postgres {
 struct Cluster {
     hosts: Vec<Host>,
     names: Vec<String>,
+    /// Port to which the connectors connect.
+    _service: TcpListener,
 }
 
 impl Cluster {
+    /// Starts the daemons. From the fourth on, they have the connector `tcp`, so a closed connection causes `node_down`.
     fn start(plugins: &Plugins, config: &str, nodes: usize) -> Self {
         let names: Vec<_> = (1..=nodes).map(|number| format!("n{number}@127.0.0.1")).collect();
-        let hosts: Vec<_> = names.iter().map(|name| start(plugins, config, name)).collect();
+        let service = TcpListener::bind("127.0.0.1:0").unwrap();
+        let tcp = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+        let mut hosts: Vec<_> = names.iter().take(3).map(|name| start(plugins, config, name)).collect();
+        hosts.extend(names.iter().skip(3).map(|name| start_with_connector(plugins, config, name, &tcp)));
         for host in &hosts {
             host.wait_up(&names);
         }
-        Self { hosts, names }
+        Self { hosts, names, _service: service }
     }
 
     /// Waits until a counter of each host has grown.
@@ -83,7 +89,11 @@ fn config(url: &str, interval: &str) -> String {
 }
 
 fn start(plugins: &Plugins, config: &str, node: &str) -> Host {
-    let config = format!("[node]\nname = \"{node}\"\n[topologies.t]\nconnect = \"none\"\n{config}\n");
+    start_with_connector(plugins, config, node, "\"none\"")
+}
+
+fn start_with_connector(plugins: &Plugins, config: &str, node: &str, connect: &str) -> Host {
+    let config = format!("[node]\nname = \"{node}\"\n[topologies.t]\nconnect = {connect}\n{config}\n");
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
 }
 
@@ -134,33 +144,39 @@ fn outages_of_a_minute_change_no_member() {
     postgres_outage(Store::kill, 60, "Connection refused");
 }
 
-/// The interval is so long that only notifications can be the cause.
+/// The interval is so long that only notifications can be the cause. The cluster grows from two nodes to five, and
+/// shrinks again.
 #[test]
 fn starts_and_stops_are_noticed_immediately() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = config(&server.url(), "60s");
-    let first = start(&plugins, &config, "n1@127.0.0.1");
-    first.wait_up(&["n1@127.0.0.1"]);
-    first.wait_health("t", "running", &[]);
+    let cluster = Cluster::start(&plugins, &config, 2);
+    let first = &cluster.hosts[0];
     let (mut starts, mut stops) = (Vec::new(), Vec::new());
-    for number in 2..9 {
-        let name = format!("n{number}@127.0.0.1");
+    for numbers in [[3, 4, 5], [6, 7, 8]] {
+        let added = numbers.map(|number| {
+            let name = format!("n{number}@127.0.0.1");
+            let begin = now();
+            let host = start(&plugins, &config, &name);
+            first.wait(&name, |view| view.up().contains(&*name));
+            starts.push(begin.elapsed());
+            host.wait("the first node", |view| view.up().contains(&*cluster.names[0]));
+            host
+        });
         let begin = now();
-        let host = start(&plugins, &config, &name);
-        first.wait(&name, |view| view.up().contains(&*name));
-        starts.push(begin.elapsed());
-        host.wait_up(&["n1@127.0.0.1", &name]);
-        let begin = now();
-        host.signal(rustix::process::Signal::TERM);
-        first.wait("its removal", |view| view.state(&name).is_none());
+        for host in &added {
+            host.signal(rustix::process::Signal::TERM);
+        }
+        for host in &cluster.hosts {
+            host.wait("three removals", |view| view.count("node_left") == starts.len());
+        }
         stops.push(begin.elapsed());
-        host.wait_end();
     }
     starts.sort_unstable();
     stops.sort_unstable();
     println!("start to node_up at another node: {starts:?}");
-    println!("SIGTERM to node_left at another node: {stops:?}");
-    assert_eq!(first.view().count("node_left"), 7);
+    println!("SIGTERM of three nodes to node_left at the other two: {stops:?}");
+    assert!(starts.iter().chain(&stops).all(|time| *time < Duration::from_secs(30)));
 }
 
 #[test]
@@ -208,7 +224,7 @@ fn a_node_that_loses_only_the_database_returns_with_it() {
 #[test]
 fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
     let server = Postgres::start();
-    let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 3);
+    let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 5);
     for sql in ["TRUNCATE cluster_nodes", "DROP TABLE cluster_nodes"] {
         server.run(sql);
         cluster.wait_for_counter("heartbeats", 8);
@@ -223,6 +239,17 @@ fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
     server.run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND usename = 'postgres'");
     cluster.wait_for_counter("heartbeats", 20);
     cluster.assert_no_loss();
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn discover_creates_no_table() {
+    let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
+    let config = format!("{{ url = {:?} }}", server.url());
+    let directory = plugins.path().to_str().unwrap();
+    let output = cluster_host(&["discover", "postgres", "--config", &config, "--plugins", directory]);
+    assert!(output.status.success(), "{output:?}");
+    assert!(!server.has_table("cluster_nodes"));
 }
 
 /// With the table and the rights of the page, the strategy needs no others.

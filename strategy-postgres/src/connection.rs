@@ -3,7 +3,11 @@
 use std::{collections::BTreeMap, future::poll_fn, time::Duration};
 
 use cluster_sdk::{NodeName, Reason, Result};
-use tokio::{sync::watch, task::spawn_local, time::Instant};
+use tokio::{
+    sync::watch,
+    task::spawn_local,
+    time::{Instant, timeout},
+};
 use tokio_postgres::{AsyncMessage, Client, Notification, config::Host};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -13,6 +17,8 @@ use crate::{error, options::Settings};
 const HEARTBEAT_TTL: Duration = Duration::from_secs(15);
 /// Maximum number of nodes of `libcluster_postgres`.
 const HEARTBEATS_MAX: usize = 10_000;
+/// Time limit for closing a connection, and for cancelling its query.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -47,12 +53,16 @@ impl Connection {
         let doing = format!("connecting to PostgreSQL at {}", hosts(&config));
         let tls = MakeRustlsConnect::new(tls.client_config()?);
         let (client, mut connection) =
-            config.connect(tls).await.map_err(|err| error::reason(&doing, &err))?;
+            config.connect(tls.clone()).await.map_err(|err| error::reason(&doing, &err))?;
         let (sender, received) = watch::channel(Received::default());
-        // It ends when the client is dropped.
+        let cancel_token = client.cancel_token();
         spawn_local(async move {
             loop {
-                let end = match poll_fn(|cx| connection.poll_message(cx)).await {
+                let message = tokio::select! {
+                    message = poll_fn(|cx| connection.poll_message(cx)) => message,
+                    () = sender.closed() => break,
+                };
+                let end = match message {
                     Some(Ok(AsyncMessage::Notification(notification))) => {
                         sender.send_if_modified(|received| received.handle(&notification, &channels));
                         continue;
@@ -62,6 +72,11 @@ impl Connection {
                     None => "PostgreSQL closed the connection".into(),
                 };
                 return sender.send_modify(|received| received.end = Some(end));
+            }
+            // The client was dropped. A query that still runs would occupy a connection of the server indefinitely.
+            if timeout(CLOSE_TIMEOUT, &mut connection).await.is_err() {
+                let result = timeout(CLOSE_TIMEOUT, cancel_token.cancel_query(tls)).await;
+                tracing::debug!(?result, "query cancelled");
             }
         });
         Ok(Self { client, received })

@@ -1,6 +1,9 @@
 //! The table as a store of the SDK.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use cluster_sdk::{ConfigError, LocalNode, Node, NodeName, Registry, Result, serde_json};
 use tokio::time::{Instant, sleep_until};
@@ -19,6 +22,8 @@ use crate::{
 
 /// Time between two lists if notifications do not arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Average number of nodes that search for expired entries in one interval. If all did, the load would be quadratic.
+const SWEEPS_PER_INTERVAL: f64 = 8.0;
 /// Time before all entries.
 const BEGINNING: &str = "-infinity";
 
@@ -106,7 +111,9 @@ impl Registry for Postgres {
         let attributes = serde_json::to_string(&node.attribute_map())?;
         let state = if node.is_leaving() { "left" } else { "up" };
         let ttl = ttl.as_secs_f64() * 1_000.0;
-        let parameters: [Parameter<'_>; 7] = [
+        let living = self.nodes.values().filter(|(node, _)| !node.is_leaving()).count();
+        let sweep_probability = SWEEPS_PER_INTERVAL / living.max(1) as f64;
+        let parameters: [Parameter<'_>; 8] = [
             (&self.cluster, Type::TEXT),
             (&name, Type::TEXT),
             (&incarnation, Type::INT8),
@@ -114,6 +121,7 @@ impl Registry for Postgres {
             (&attributes, Type::TEXT),
             (&state, Type::TEXT),
             (&ttl, Type::FLOAT8),
+            (&sweep_probability, Type::FLOAT8),
         ];
         let announce = self.table.announce();
         let client = &self.connection.client;
@@ -145,6 +153,10 @@ impl Registry for Postgres {
     }
 
     async fn list(&mut self) -> Result<Vec<Node>> {
+        if !self.has_announced {
+            // Only heartbeats mark expired entries, and there may be no other node that sends heartbeats.
+            BEGINNING.clone_into(&mut self.listed_until);
+        }
         let changes = self.connection.changes();
         let parameters: [Parameter<'_>; 2] = [(&self.cluster, Type::TEXT), (&self.listed_until, Type::TEXT)];
         let rows = match self.connection.client.query_typed(&self.table.list(), &parameters).await {
@@ -159,7 +171,8 @@ impl Registry for Postgres {
         };
         let is_first = self.listed_until == BEGINNING;
         if is_first {
-            self.nodes.clear();
+            let names: BTreeSet<&str> = rows.iter().filter_map(|row| row.get(1)).collect();
+            self.nodes.retain(|name, _| names.contains(name.as_str()));
         }
         self.listed_at = Instant::now();
         let (mut is_surprised, mut has_overdue) = (false, false);

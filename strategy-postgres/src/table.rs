@@ -66,10 +66,12 @@ impl TableName {
     /// Writes or renews an entry, and returns whether it is new. A node that leaves does not change the entry of its next
     /// start.
     ///
-    /// It also marks the entries of the next nodes in the order of names, if they have expired. So each node watches a few
-    /// others, and the list needs to read only changes.
+    /// A late renewal counts as a change, because other nodes may have read the entry as expired.
     ///
-    /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds.
+    /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only changes.
+    ///
+    /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds, probability of
+    /// a sweep.
     pub(crate) fn announce(&self) -> String {
         format!(
             "WITH put AS (
@@ -84,21 +86,18 @@ impl TableName {
                      changed_at = CASE
                          WHEN (n.incarnation, n.addresses, n.attributes, n.state) IS DISTINCT FROM
                              (excluded.incarnation, excluded.addresses, excluded.attributes, excluded.state)
+                             OR n.expires_at < now() + $7 / 4 * interval '1 millisecond'
                          THEN now() ELSE n.changed_at END
                  WHERE excluded.state = 'up' OR n.incarnation = excluded.incarnation
                  RETURNING n.changed_at = now() AS is_changed, n.xmax = 0 AS is_new
-             ), next AS (
-                 (SELECT name FROM {self} WHERE cluster = $1 AND name > $2 AND state = 'up' ORDER BY name LIMIT 8)
-                 UNION ALL
-                 (SELECT name FROM {self} WHERE cluster = $1 AND state = 'up' ORDER BY name LIMIT 8)
              ), silent AS (
                  SELECT name FROM {self}
-                 WHERE cluster = $1 AND name IN (SELECT name FROM next) AND name <> $2
+                 WHERE (SELECT random() < $8) AND cluster = $1 AND name <> $2
                      AND state = 'up' AND expires_at < now()
                  FOR UPDATE SKIP LOCKED
              ), marked AS (
                  UPDATE {self} SET state = 'expired', changed_at = now()
-                 WHERE cluster = $1 AND name IN (SELECT name FROM silent)
+                 WHERE EXISTS (SELECT FROM silent) AND cluster = $1 AND name IN (SELECT name FROM silent)
                  RETURNING name
              )
              SELECT is_new,

@@ -2,17 +2,9 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use cluster_sdk::{
-    Node, Registry, Result,
-    anyhow::{Context as _, bail},
-    serde_json,
-    tokio::{
-        io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
-        net::TcpStream,
-    },
-};
-use schemars::JsonSchema;
-use serde::Deserialize;
+use cluster_sdk::anyhow::{Context as _, bail};
+use cluster_sdk::tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use cluster_sdk::{Node, Registry, Result, serde_json, tokio::net::TcpStream};
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +15,7 @@ const LIST: &str = "local nodes = {} \
     return '[' .. table.concat(nodes, ',') .. ']'";
 
 /// Nodes that meet in Redis. Each has a key that expires.
-#[derive(Deserialize, JsonSchema)]
+#[derive(serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
     /// Address of the server, as HOST:PORT
@@ -40,13 +32,10 @@ impl Registry for NewcomerStrategy {
     type Config = Config;
 
     async fn connect(config: &Config, cluster: &str) -> Result<Self> {
-        let stream = TcpStream::connect(&config.server).await;
+        let stream = TcpStream::connect(&config.server).await.map(BufReader::new);
         let stream = stream.with_context(|| format!("connecting to Redis at {}", config.server))?;
         let prefix = format!("nodes:{cluster}:");
-        Ok(Self {
-            stream: BufReader::new(stream),
-            prefix,
-        })
+        Ok(Self { stream, prefix })
     }
 
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
@@ -58,9 +47,8 @@ impl Registry for NewcomerStrategy {
 
     async fn list(&mut self) -> Result<Vec<Node>> {
         let prefix = self.prefix.clone();
-        Ok(serde_json::from_str(
-            &self.command(&["EVAL", LIST, "0", &prefix]).await?,
-        )?)
+        let entries = self.command(&["EVAL", LIST, "0", &prefix]).await?;
+        Ok(serde_json::from_str(&entries)?)
     }
 }
 

@@ -156,9 +156,14 @@ fn certificates_and_passwords_are_verified() {
     let pem = authority.server_pem("localhost");
     server.write("server.crt", &pem.certificate);
     server.write("server.key", &pem.key);
+    server.write("ca.crt", authority.pem());
     server.run("ALTER SYSTEM SET ssl = on");
+    server.run("ALTER SYSTEM SET ssl_ca_file = 'ca.crt'");
     server.run("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'hunter2'");
-    server.write("pg_hba.conf", "hostssl all app all scram-sha-256\nhost all postgres all trust\n");
+    server.write(
+        "pg_hba.conf",
+        "hostssl all app all scram-sha-256 clientcert=verify-ca\nhost all postgres all trust\n",
+    );
     server.stop();
     server.resume();
     let write = |name: &str, text: &str| {
@@ -167,10 +172,15 @@ fn certificates_and_passwords_are_verified() {
         path
     };
     let (ca, other) = (write("ca.pem", authority.pem()), write("other.pem", Authority::generate().pem()));
+    let client = authority.client();
+    let (certificate, key) = (write("client.pem", &client.certificate), write("client.key", &client.key));
     let password = write("password", "wrong\n");
     let config = |host: &str, sslmode: &str, ca: &Path| {
         let url = format!("postgres://app@{host}:{}/postgres?sslmode={sslmode}", server.port);
-        json!({ "url": url, "ca_file": ca, "password": { "file": password }, "heartbeat_interval": "500ms" })
+        json!({
+            "url": url, "password": { "file": password }, "heartbeat_interval": "500ms",
+            "ca_file": ca, "client_cert": certificate, "client_key": key,
+        })
     };
     let host = start("a@h", config("127.0.0.1", "verify-full", &ca));
     wait_for_reason(
@@ -223,7 +233,61 @@ fn another_host_takes_over() {
     assert_eq!(second.run("SELECT name FROM cluster_nodes"), "a@h");
 }
 
-/// Four times the clients cause four times the queries.
+/// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks them.
+#[test]
+fn an_expired_entry_is_found_when_it_is_renewed() {
+    let server = Postgres::start();
+    let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
+    let z = start("z@h", config.clone());
+    wait_for_node(&z, "z@h");
+    let connection = server.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'cluster-host'");
+    server.run(
+        "INSERT INTO cluster_nodes
+             SELECT cluster, 'm' || number || '@h', 1, addresses, attributes, state, changed_at, expires_at
+             FROM cluster_nodes, generate_series(1, 500) AS number;
+         UPDATE cluster_nodes SET changed_at = 'epoch', expires_at = 'epoch' WHERE name = 'z@h'",
+    );
+    let a = start("a@h", config);
+    wait_for_node(&a, "a@h");
+    // The node renews its entry when it connects again.
+    server.run(&format!("SELECT pg_terminate_backend({connection})"));
+    wait_for_node(&a, "z@h");
+}
+
+/// No other node is left that could mark the entry as expired.
+#[test]
+#[ignore = "make test-all"]
+fn a_daemon_without_a_node_detects_that_the_last_entry_expires() {
+    let server = Postgres::start();
+    let _a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": NEVER }));
+    let mut options = TestOptions::default();
+    options.local.name = None;
+    let config = json!({ "url": server.url(), "heartbeat_interval": "100ms" });
+    let observer = options.registry::<Strategy>(config).unwrap();
+    wait_for_node(&observer, "a@h");
+    server.run("UPDATE cluster_nodes SET changed_at = 'epoch', expires_at = 'epoch'");
+    let is_empty = |report: &Report| matches!(report, Report::Apply(changes) if changes.upserts.is_empty());
+    observer.wait_for_report(is_empty).unwrap();
+}
+
+/// Otherwise, each attempt would occupy another connection of the server until the lock ends.
+#[test]
+#[ignore = "make test-all"]
+fn a_query_that_waits_for_a_lock_is_cancelled() {
+    let server = Postgres::start();
+    let host = start("a@h", json!({ "url": server.url(), "heartbeat_interval": "500ms" }));
+    wait_for_node(&host, "a@h");
+    let connections =
+        || server.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'cluster-host'");
+    let first = connections();
+    let lock = "BEGIN; LOCK cluster_nodes; SELECT pg_sleep(600)";
+    let _psql = Process::start(tied("psql").args([&server.url(), "--no-psqlrc", "-c", lock]));
+    wait_for_reason(&host, "did not answer", "");
+    wait_until("the first connection to end", || connections().lines().all(|pid| pid != first));
+    server.run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+}
+
+/// Four times the clients cause four times the load.
 #[test]
 #[ignore = "make soak"]
 fn load_grows_with_the_number_of_clients() {
@@ -257,8 +321,7 @@ fn load_grows_with_the_number_of_clients() {
         drop(hosts);
         [connections, queries, rows]
     });
-    // PostgreSQL reads small tables completely, and larger ones by their index.
-    for (few, many) in load[0].iter().zip(load[1]).take(2) {
+    for (few, many) in load[0].iter().zip(load[1]) {
         assert!(many < few * 6.0, "{load:?}");
     }
 }
