@@ -15,6 +15,7 @@ mod beam;
 mod browser;
 mod c_strategy;
 mod connectors;
+mod consul;
 mod contract;
 mod discover;
 mod dns;

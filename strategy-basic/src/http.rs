@@ -1,16 +1,18 @@
 //! Strategy `http`: requests the nodes from an HTTP API.
 
+mod blocking_query;
 mod next_page;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, LocalNode, Result, Secret, Strategy,
     http::{HttpClient, HttpError, HttpOptions, Pagination, Response, Url},
 };
 
+use self::blocking_query::{BlockingQuery, WAIT_MAX};
 pub use self::next_page::NextPage;
 use crate::{
     options::{interval_error, parser_options},
@@ -36,6 +38,11 @@ parser_options! {
         /// one page.
         #[serde(default)]
         pub next: Option<NextPage>,
+        /// Header with the index for blocking queries: "X-Consul-Index" or "X-Nomad-Index". The server then delays each
+        /// response until the list changes, at most for `interval`. That time is added to `timeout`. Not allowed
+        /// together with `next`. Default: no blocking queries.
+        #[serde(default)]
+        pub index_header: Option<String>,
         /// Time between a response and the next request, plus or minus 10 %. Default "10s". After a failure, the next
         /// attempt follows after 500 ms. Further attempts wait longer, and at least as long as the server requires.
         #[serde(default = "default_interval")]
@@ -107,13 +114,23 @@ impl Strategy for Http {
     fn validate(config: &HttpConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors: Vec<ConfigError> = interval_error(config.interval).into_iter().collect();
         errors.extend(config.options().errors());
+        if config.index_header.is_some() && config.next.is_some() {
+            errors.push(ConfigError::new("index_header", "is not allowed together with next"));
+        }
         errors
     }
 
     async fn run(config: HttpConfig, ctx: Context) -> Result<()> {
+        let mut options = config.options();
+        let wait = config.interval.get().min(WAIT_MAX);
+        if config.index_header.is_some() {
+            // Consul and Nomad wait up to a sixteenth longer.
+            options.timeout = (config.timeout.get() + wait + wait / 16).into();
+        }
         let source = HttpSource {
-            client: HttpClient::new(config.options()),
+            client: HttpClient::new(options),
             mapping: config.mapping(),
+            blocking_query: config.index_header.map(|header| BlockingQuery::new(header, wait)),
             url: config.url,
             pagination: config.next.map(NextPage::into_pagination),
             previous: ParsedNodes::default(),
@@ -128,6 +145,7 @@ struct HttpSource {
     mapping: Mapping,
     url: Url,
     pagination: Option<Pagination>,
+    blocking_query: Option<BlockingQuery>,
     /// Last complete list, if there are several pages.
     previous: ParsedNodes,
 }
@@ -150,11 +168,19 @@ impl Source for HttpSource {
         }
         FetchResult { nodes, error }
     }
+
+    fn pause(&self) -> Option<Duration> {
+        self.blocking_query.as_ref().map(BlockingQuery::pause)
+    }
 }
 
 impl HttpSource {
     /// Adds the nodes of each page, up to the first page that fails.
-    async fn fetch_pages(&self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
+    async fn fetch_pages(&mut self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
+        if let Some(query) = &mut self.blocking_query {
+            let page = query.send(self.client.get(&self.url)).await?;
+            return self.add(&page, nodes, ctx);
+        }
         let request = self.client.get(&self.url).revalidated();
         let Some(pagination) = &self.pagination else {
             let page = request.send().await?;

@@ -11,6 +11,11 @@ use crate::parser::ParsedNodes;
 pub(crate) trait Source {
     /// Fetches the nodes once.
     fn fetch(&mut self, ctx: &Context) -> impl Future<Output = FetchResult>;
+
+    /// Returns the time to wait after a successful fetch, if that time is not the interval.
+    fn pause(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Result of one fetch. After a partial failure, it has nodes and an error.
@@ -51,7 +56,7 @@ pub(crate) async fn poll(mut source: impl Source, interval: Duration, ctx: &Cont
         ctx.count("rounds", 1);
         ctx.count("failed_rounds", u64::from(error.is_some()));
         let wait = match &error {
-            None => interval.mul_f64(0.9 + 0.2 * fastrand::f64()),
+            None => source.pause().unwrap_or_else(|| interval.mul_f64(0.9 + 0.2 * fastrand::f64())),
             Some(error) => backoff.wait(failures, fastrand::f64()).max(error.retry_after.unwrap_or_default()),
         };
         report(ctx, nodes, error);

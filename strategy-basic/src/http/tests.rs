@@ -233,3 +233,42 @@ fn rejects_invalid_options() {
     );
     check(json!({ "header": {} }), &["header: unknown key; did you mean `headers`?"]);
 }
+
+/// The interval is longer than the deadline of the test. The index falls when a server is restored from a backup.
+#[test]
+fn blocking_queries_follow_the_index_and_start_again_after_a_failure() {
+    let requests = AtomicUsize::new(0);
+    let server = Server::http(move |_| match requests.fetch_add(1, Ordering::Relaxed) {
+        0 => Reply::ok("a@h").header("x-consul-index", "17"),
+        1 => Reply::ok("b@h").header("x-consul-index", "0"),
+        2 => Reply::new(500, "No cluster leader"),
+        _ => Reply::ok("c@h").header("x-consul-index", "20"),
+    });
+    let host = start(&server, json!({ "index_header": "X-Consul-Index", "interval": "5m" }));
+    for name in ["a@h", "b@h", "c@h"] {
+        wait_names(&host, &[name]);
+    }
+    let lines: Vec<_> = server.asked().into_iter().take(4).map(|request| request.line).collect();
+    let queries = ["", "&index=17&wait=300000ms", "&index=1&wait=300000ms", ""];
+    assert_eq!(lines, queries.map(|query| format!("GET /v1/nodes?dc=a{query}")));
+}
+
+#[test]
+fn a_server_that_does_not_block_is_polled_at_the_interval() {
+    let server = Server::http(|_| Reply::ok("a@h").header("x-consul-index", "17"));
+    let begin = test_support::now();
+    let _host = start(&server, json!({ "index_header": "X-Consul-Index", "interval": "500ms" }));
+    test_support::wait_until("three requests", || server.asked().len() >= 3);
+    assert!(begin.elapsed() >= Duration::from_millis(500));
+}
+
+#[test]
+fn blocking_queries_require_the_header_and_a_single_page() {
+    let server = Server::http(|_| Reply::ok("a@h"));
+    let host = start(&server, json!({ "index_header": "X-Index" }));
+    check_failure(&host, "GET ", "X-Index is missing or is not a number; correct or remove index_header");
+    check_config::<Http>(
+        json!({ "url": "http://consul/", "index_header": "X-Index", "next": "link" }),
+        &["index_header: is not allowed together with next"],
+    );
+}
