@@ -6,7 +6,7 @@
 # To add third-party plugins, build your own image. The plugins may need at most the glibc of Debian 12:
 #
 #   FROM cluster-host
-#   COPY libstrategy_ec2.so /usr/lib/cluster-host/plugins/
+#   COPY libstrategy_desks.so /usr/lib/cluster-host/plugins/
 ARG RUST_VERSION=1.95
 FROM rust:${RUST_VERSION}-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends make && rm -rf /var/lib/apt/lists/*

@@ -7,9 +7,8 @@ SHELL := bash
 MAKEFLAGS += --no-print-directory
 
 CARGO ?= cargo
-PLUGINS ?= gossip epmd dns k8s postgres basic
+PLUGINS ?= gossip epmd dns k8s postgres basic ec2
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-EC2 := examples/strategy-ec2
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(nproc))
 # Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
@@ -30,7 +29,8 @@ build: ## Build cluster-host in release mode
 .PHONY: plugins
 plugins: ## Build the plugins of this repository in release mode, into plugins/
 	for strategy in $(PLUGINS); do \
-	    $(CARGO) rustc --release --package strategy-$$strategy --lib --crate-type cdylib; \
+	    $(CARGO) rustc --release --manifest-path strategy-$$strategy/Cargo.toml --target-dir "$(TARGET)" \
+	        --lib --crate-type cdylib; \
 	    install -m 644 "$(TARGET)/release/libstrategy_$$strategy.so" plugins/; \
 	done
 
@@ -123,14 +123,14 @@ test-elixir: debug ## Test the package for Elixir and Erlang
 	scripts/elixir-package.sh "$(TARGET)/elixir" "$(TARGET)/debug/cluster-host-bundle"
 	$(call mix-test,$(TARGET)/elixir)
 
-# The example has its own Cargo workspace, so the other targets do not include it.
+# The plugin has its own Cargo workspace, so the other checks do not include it.
 .PHONY: ec2
-ec2: debug setup-deny ## Check the example strategy-ec2. The server moto simulates Amazon
+ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
 	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
 	MOTO_SERVER=$$(scripts/moto.sh); \
 	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
 	CARGO_TARGET_DIR=$$(realpath "$(TARGET)")/ec2; \
-	cd $(EC2); \
+	cd strategy-ec2; \
 	$(CARGO) fmt --check; \
 	$(CARGO) clippy --locked --all-targets -- --deny warnings; \
 	$(CARGO) test --locked; \
@@ -184,6 +184,7 @@ setup-dist: ## Install the Cargo commands that build the packages
 	scripts/setup-cargo.sh auditable cyclonedx deb
 
 .PHONY: bench
+bench: PLUGINS := $(filter-out ec2,$(PLUGINS))
 bench: build plugins ## Run the benchmarks, each with a comparison in the same run
 	missed=; for bench in benches/src/bin/*.rs; do \
 	    $(CARGO) run --quiet --profile bench --package benches --bin "$$(basename "$$bench" .rs)" || \

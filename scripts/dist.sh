@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 umask 022
 
 profile=${PROFILE:-release}
-read -ra plugins <<<"${PLUGINS:-gossip epmd dns k8s basic}"
+read -ra plugins <<<"${PLUGINS:-gossip epmd dns k8s postgres basic ec2}"
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target/dist}
 built=$CARGO_TARGET_DIR/$profile
 out=$PWD/dist
@@ -43,7 +43,8 @@ cargo auditable build --locked --quiet --profile "$profile" --package cluster-ho
 cargo auditable build --locked --quiet --profile "$profile" --package cluster-host-bundle
 # `cargo build` would also build an rlib, and then there is no link-time optimisation.
 for plugin in "${plugins[@]}"; do
-    cargo auditable rustc --locked --quiet --profile "$profile" --package "strategy-$plugin" --lib --crate-type cdylib
+    cargo auditable rustc --locked --quiet --profile "$profile" --manifest-path "strategy-$plugin/Cargo.toml" \
+        --lib --crate-type cdylib
 done
 
 host=$built/cluster-host
@@ -73,7 +74,10 @@ cp -r contrib/kubernetes "$stage/contrib/"
 
 # cargo-cyclonedx writes one file next to each Cargo.toml of the workspace. The files contain the path of this
 # directory. The name of a file has all crate types of its library.
-cargo cyclonedx --quiet --format json --spec-version 1.5 --describe binaries --no-build-deps
+for manifest in Cargo.toml strategy-ec2/Cargo.toml; do
+    cargo cyclonedx --quiet --manifest-path "$PWD/$manifest" --format json --spec-version 1.5 --describe binaries \
+        --no-build-deps
+done
 here=$(python3 -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
 # SOURCE NAME BINARY: installs a bill of materials, and checks it against the binary.
 bill() {
@@ -96,7 +100,7 @@ install -m 644 "$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" 
 # A release by `mix release` or relx has everything in priv/, also the licences.
 scripts/elixir-package.sh "$out/cluster_host" "$built/cluster-host-bundle"
 mv "$stage/sbom/cluster-host-bundle.cdx.json" "$out/cluster_host/priv/"
-scripts/licences.py "$target" cluster-host-bundle >"$out/cluster_host/priv/THIRD-PARTY-LICENCES.txt"
+scripts/licences.py "$target" contrib/bundle >"$out/cluster_host/priv/THIRD-PARTY-LICENCES.txt"
 cp "$stage/RUST-LICENCES.html" "$out/cluster_host/priv/"
 
 # Writes an archive with a directory of dist/, which has the name of the archive there.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the licences of all dependencies of some packages: licences.py TARGET PACKAGE...
+"""Prints the licences of all dependencies of some packages: licences.py TARGET DIRECTORY...
 
 The text of a licence is the one in the crate. If a crate contains no text, the standard text of its licence is
 printed."""
@@ -26,20 +26,16 @@ required.
 3. This notice may not be removed or altered from any source distribution."""
 
 
-def graph(target):
+def graph(target, directory):
     command = ["cargo", "metadata", "--format-version", "1", "--locked", "--filter-platform", target]
-    return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+    return json.loads(subprocess.run(command, cwd=directory, check=True, stdout=subprocess.PIPE).stdout)
 
 
-def linked(metadata, packages):
-    """Returns the normal dependencies of the packages, including indirect ones."""
+def linked(metadata):
+    """Returns the normal dependencies of a package by their IDs, including indirect ones, without local crates."""
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
-    members = set(metadata["workspace_members"])
     known = {package["id"]: package for package in metadata["packages"]}
-    waiting = [key for key in members if known[key]["name"] in packages]
-    missing = set(packages) - {known[key]["name"] for key in waiting}
-    if missing:
-        sys.exit(f"licences: no package {', '.join(sorted(missing))} in this workspace")
+    waiting = [metadata["resolve"]["root"]]
     seen = set()
     while waiting:
         key = waiting.pop()
@@ -48,7 +44,7 @@ def linked(metadata, packages):
             waiting += [
                 dep["pkg"] for dep in nodes[key]["deps"] if any(kind["kind"] is None for kind in dep["dep_kinds"])
             ]
-    return sorted((known[key] for key in seen - members), key=lambda package: (package["name"], package["version"]))
+    return {key: known[key] for key in seen if known[key]["source"]}
 
 
 def texts(folder):
@@ -70,10 +66,13 @@ def standard(package, shared):
 
 
 def main():
-    target, *packages = sys.argv[1:]
+    target, *directories = sys.argv[1:]
+    packages = {}
+    for directory in directories:
+        packages |= linked(graph(target, directory))
     shared = {}
     silent = []
-    for package in linked(graph(target), packages):
+    for package in sorted(packages.values(), key=lambda package: (package["name"], package["version"])):
         title = f"{package['name']} {package['version']} ({package['license'] or package['license_file']})"
         folder = pathlib.Path(package["manifest_path"]).parent
         found = [path.read_text(encoding="utf-8", errors="replace").strip() for path in texts(folder)]

@@ -10,13 +10,14 @@ use crate::{
 
 /// The plugins of this project. They run in-process by default, because that needs less memory. This does not mean that
 /// they are trusted: any plugin can have one of these names.
-const IN_PROCESS_BY_DEFAULT: [&str; 6] = [
+const IN_PROCESS_BY_DEFAULT: [&str; 7] = [
     "strategy-gossip",
     "strategy-epmd",
     "strategy-k8s",
     "strategy-dns",
     "strategy-postgres",
     "strategy-basic",
+    "strategy-ec2",
 ];
 
 /// Loads a plugin into this process, or prepares processes for it.

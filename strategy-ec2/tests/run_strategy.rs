@@ -1,4 +1,4 @@
-//! Runs the strategy with the config in its argument. Prints each report and each change of the health as a line of
+//! Runs a strategy: `run_strategy STRATEGY CONFIG`. Prints each report and each change of the health as a line of
 //! JSON, until its standard input ends.
 
 use std::{io, process::ExitCode, sync::mpsc, thread, time::Duration};
@@ -8,15 +8,20 @@ use cluster_sdk::{
     serde_json::{self, Value, json},
     testing::TestHost,
 };
-use strategy_ec2::Ec2;
+use strategy_ec2::{Ec2, Ecs};
 
 /// Time between two checks for new reports.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn main() -> ExitCode {
-    let config = std::env::args().nth(1).unwrap_or_default();
-    let config: Value = serde_json::from_str(&config).expect("the argument must be JSON");
-    let host = match TestHost::discover::<Ec2>(config) {
+    let config = std::env::args().nth(2).unwrap_or_default();
+    let config: Value = serde_json::from_str(&config).expect("the config must be JSON");
+    let started = match std::env::args().nth(1).as_deref() {
+        Some("ec2") => TestHost::discover::<Ec2>(config),
+        Some("ecs") => TestHost::discover::<Ecs>(config),
+        other => panic!("unknown strategy {other:?}"),
+    };
+    let host = match started {
         Ok(host) => host,
         Err(err) => {
             eprintln!("{err}");

@@ -44,6 +44,7 @@ impl Daemon {
             .current_dir(scratch.path())
             .args(["run", "--config", "host.toml", "--plugins", "plugins", "--listen", "unix:api.sock"])
             .envs(KEYS)
+            .env("AWS_REGION", "eu-west-1")
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
@@ -94,6 +95,24 @@ fn program() -> PathBuf {
     std::env::var_os("CLUSTER_HOST").expect("CLUSTER_HOST is not set: run the tests with `make ec2`").into()
 }
 
+/// The tests of the guide cannot run these blocks, because they do not have this plugin.
+#[test]
+fn the_configurations_of_the_guide_start() {
+    let blocks = include_str!("../../../docs/aws.md").split("```").filter(|block| block.starts_with("toml"));
+    let config: String = blocks.map(|block| block.split_once('\n').unwrap().1).collect();
+    let daemon = Daemon::start(&config);
+    let end = Instant::now() + DEADLINE;
+    // Without a network, the first lookup of each topology fails.
+    let log = || fs::read_to_string(daemon.scratch.path().join("host.log")).unwrap();
+    while !["ec2", "ecs"]
+        .iter()
+        .all(|service| log().contains(&format!("https://{service}.eu-west-1.amazonaws.com")))
+    {
+        assert!(Instant::now() < end, "{}", log());
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
 #[test]
 fn started_instances_join_and_terminated_instances_leave() {
     let (cloud, region) = (Cloud::shared(), "ap-south-1");
@@ -103,7 +122,6 @@ fn started_instances_join_and_terminated_instances_leave() {
         [topologies.shop]
         strategy = "ec2"
         connect = "none"
-        opts = {{ isolation = {{ process = {{ pass_env = ["AWS_*"] }} }} }}
 
         [topologies.shop.config]
         filters = {{ "tag:cluster" = ["shop"] }}

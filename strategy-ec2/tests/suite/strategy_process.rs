@@ -40,15 +40,25 @@ pub(crate) const KEYS: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "AKIATEST"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
 impl StrategyProcess {
-    /// Starts the strategy with an empty home directory and only these environment variables.
+    /// Starts `ec2` with an empty home directory and only these environment variables.
     pub(crate) fn start(config: &Value, environment: &[(&str, &str)]) -> Self {
         Self::with_home(tempfile::tempdir().unwrap(), config, environment)
     }
 
-    /// Starts the strategy with this home directory.
+    /// Starts `ec2` with this home directory.
     pub(crate) fn with_home(home: TempDir, config: &Value, environment: &[(&str, &str)]) -> Self {
+        Self::spawn("ec2", home, config, environment)
+    }
+
+    /// Starts `ecs` with an empty home directory and only these environment variables.
+    pub(crate) fn start_ecs(config: &Value, environment: &[(&str, &str)]) -> Self {
+        Self::spawn("ecs", tempfile::tempdir().unwrap(), config, environment)
+    }
+
+    fn spawn(strategy: &str, home: TempDir, config: &Value, environment: &[(&str, &str)]) -> Self {
         assert_isolated();
         let mut child = Command::new(built("examples/run_strategy"))
+            .arg(strategy)
             .arg(config.to_string())
             .env_clear()
             .env("HOME", home.path())
@@ -80,8 +90,10 @@ impl StrategyProcess {
 
     /// Waits for a list with a condition.
     pub(crate) fn wait_for_view(&self, is_expected: impl Fn(&View) -> bool) -> View {
+        let end = Instant::now() + DEADLINE;
         loop {
             let view = self.view();
+            assert!(Instant::now() < end, "the last list is {view:#?}");
             if is_expected(&view) {
                 return view;
             }
@@ -129,9 +141,10 @@ impl View {
     }
 }
 
-/// Starts the strategy with an invalid config, and returns the errors.
+/// Starts `ec2` with an invalid config, and returns the errors.
 pub(crate) fn config_errors(config: &Value) -> String {
     let mut child = Command::new(built("examples/run_strategy"))
+        .arg("ec2")
         .arg(config.to_string())
         .stderr(Stdio::piped())
         .spawn()

@@ -227,14 +227,16 @@ fn expired_credentials_are_an_error_until_they_are_renewed() {
     assert_eq!(strategy.wait_for_health("running"), "");
 }
 
-/// moto verifies the signature and the permissions. The request succeeds with the policy in the README, and fails with
+/// moto verifies the signature and the permissions. The request succeeds with the policy in the guide, and fails with
 /// a wrong secret or without the permission.
 #[test]
-fn the_policy_of_the_readme_is_sufficient() {
-    let cloud = Cloud::start(&[("INITIAL_NO_AUTH_ACTION_COUNT", "6")]);
+fn the_policy_of_the_guide_is_sufficient() {
+    let cloud = Cloud::start();
     let policy =
-        include_str!("../../README.md").split_once("```json\n").unwrap().1.split_once("```").unwrap().0;
+        include_str!("../../../docs/aws.md").split_once("```json\n").unwrap().1.split_once("```").unwrap().0;
     cloud.run("eu-west-1", 3, &[]);
+    cloud.call_ecs("eu-west-1", "CreateCluster", &json!({ "clusterName": "production" }));
+    cloud.run_tasks("eu-west-1", "shop", 2);
     let user = |name: &str| {
         cloud.call("iam", "us-east-1", "CreateUser", &[("UserName", name)]);
         let keys = cloud.call("iam", "us-east-1", "CreateAccessKey", &[("UserName", name)]).body;
@@ -243,7 +245,8 @@ fn the_policy_of_the_readme_is_sufficient() {
     let (shop, guest) = (user("shop"), user("guest"));
     let policy = [("UserName", "shop"), ("PolicyName", "find"), ("PolicyDocument", policy)];
     cloud.call("iam", "us-east-1", "PutUserPolicy", &policy);
-    // moto accepted the six actions above without authentication.
+    // From now on, moto requires authentication.
+    cloud.post("/moto-api/reset-auth", &[], "0".to_owned());
     let strategy = |key: &str, secret: &str| {
         let environment = [
             NO_METADATA,
@@ -261,4 +264,14 @@ fn the_policy_of_the_readme_is_sufficient() {
     assert!(reason.contains("401 Unauthorized: AuthFailure"), "{reason}");
     let reason = strategy(&guest[0], &guest[1]).wait_for_health("degraded");
     assert!(reason.contains("ec2:DescribeInstances"), "{reason}");
+
+    let ecs = |[key, secret]: &[String; 2]| {
+        let config = json!({ "cluster": "production", "name": "{id}@{ip}", "endpoint": cloud.url() });
+        let environment =
+            [("AWS_REGION", "eu-west-1"), ("AWS_ACCESS_KEY_ID", key), ("AWS_SECRET_ACCESS_KEY", secret)];
+        StrategyProcess::start_ecs(&config, &environment)
+    };
+    assert_eq!(ecs(&shop).view().nodes.len(), 2);
+    let reason = ecs(&guest).wait_for_health("degraded");
+    assert!(reason.contains("ecs:ListTasks"), "{reason}");
 }

@@ -108,8 +108,10 @@ fn a_failed_region_makes_the_list_partial() {
 
 #[test]
 fn an_invalid_response_is_an_error_and_not_an_empty_list() {
-    let proxy = start_proxy(|_| Some(Reply::new(200, "{}")));
-    let strategy = StrategyProcess::start(&config("eu-west-2", &proxy.url()), &KEYS);
-    let reason = strategy.wait_for_health("degraded");
-    assert!(reason.contains("unexpected response"), "{reason}");
+    for body in ["{}", "<html><body>Please log in</body></html>"] {
+        let proxy = start_proxy(move |_| Some(Reply::new(200, body)));
+        let strategy = StrategyProcess::start(&config("eu-west-2", &proxy.url()), &KEYS);
+        let reason = strategy.wait_for_health("degraded");
+        assert!(reason.contains("unexpected response"), "{reason}");
+    }
 }

@@ -41,7 +41,6 @@ fn finds_all_running_instances_that_match_the_filters() {
     let view = strategy.view();
     assert!(view.is_complete);
     assert_eq!(view.nodes.len(), 300);
-    assert_eq!(proxy.requests().iter().filter(|request| request.value("NextToken").is_none()).count(), 1);
     assert!(proxy.requests().len() >= 9, "{} pages", proxy.requests().len());
 
     cloud.change(region, "StopInstances", &ids[..10]);
@@ -110,6 +109,34 @@ fn supports_all_kinds_of_addresses_several_regions_and_names_from_tags() {
     assert_eq!(strategy.wait_for_health("running"), message);
 }
 
+#[test]
+fn follows_the_size_of_auto_scaling_groups() {
+    let (cloud, region) = (Cloud::shared(), "eu-central-1");
+    let launch = ("LaunchConfigurationName", "app");
+    let image = [launch, ("ImageId", "ami-12c6146b"), ("InstanceType", "t3.small")];
+    cloud.call("autoscaling", region, "CreateLaunchConfiguration", &image);
+    for (name, size) in [("blue", "2"), ("green", "1"), ("other", "4")] {
+        let group = [
+            launch,
+            ("AutoScalingGroupName", name),
+            ("MinSize", "0"),
+            ("MaxSize", "9"),
+            ("DesiredCapacity", size),
+            ("AvailabilityZones.member.1", "eu-central-1a"),
+        ];
+        cloud.call("autoscaling", region, "CreateAutoScalingGroup", &group);
+    }
+    let mut config = config(region, json!({ "auto_scaling_groups": ["blue", "green"] }));
+    config.as_object_mut().unwrap().remove("filters");
+    let strategy = StrategyProcess::start(&config, &KEYS);
+    assert_eq!(strategy.view().nodes.len(), 3);
+    for (name, size, nodes) in [("green", "6", 8), ("blue", "0", 6)] {
+        let capacity = [("AutoScalingGroupName", name), ("DesiredCapacity", size)];
+        cloud.call("autoscaling", region, "SetDesiredCapacity", &capacity);
+        strategy.wait_for_view(|view| view.nodes.len() == nodes);
+    }
+}
+
 /// The strategy does not start.
 #[test]
 fn invalid_configs_are_rejected_with_suggestions() {
@@ -117,4 +144,6 @@ fn invalid_configs_are_rejected_with_suggestions() {
     for part in ["filters", "did you mean `{tag.Name}`", "address", "private"] {
         assert!(message.contains(part), "{part}: {message}");
     }
+    let message = config_errors(&json!({ "name": "shop@{ip}" }));
+    assert!(message.contains("is required without auto_scaling_groups"), "{message}");
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use roxmltree::Document;
+use serde_json::{Value, json};
 
 use crate::{
     server::{Reply, Request},
@@ -24,17 +25,16 @@ impl Cloud {
     /// Returns the server that the tests share.
     pub(crate) fn shared() -> &'static Self {
         static SHARED: OnceLock<Cloud> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start(&[]))
+        SHARED.get_or_init(Self::start)
     }
 
-    pub(crate) fn start(environment: &[(&str, &str)]) -> Self {
+    pub(crate) fn start() -> Self {
         assert_isolated();
         let program =
             std::env::var_os("MOTO_SERVER").expect("MOTO_SERVER is not set: run the tests with `make ec2`");
         let mut child = Command::new(PathBuf::from(program))
             .args(["-H", "127.0.0.1", "-p", "0"])
             .env("PYTHONUNBUFFERED", "1")
-            .envs(environment.iter().copied())
             .stderr(Stdio::piped())
             .spawn()
             .expect("cannot start the server of moto: scripts/moto.sh installs it");
@@ -64,27 +64,60 @@ impl Cloud {
     ) -> Reply {
         let version = match service {
             "ec2" => "2016-11-15",
+            "autoscaling" => "2011-01-01",
             "iam" => "2010-05-08",
             _ => "2011-06-15",
         };
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("Action", action).append_pair("Version", version).extend_pairs(parameters);
-        let scope = format!("AKIATEST/20260101/{region}/{service}/aws4_request");
-        let signature = format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=0");
         let headers = [
-            ("host", format!("127.0.0.1:{}", self.port)),
-            ("authorization", signature),
+            ("authorization", authorization(service, region)),
             ("content-type", "application/x-www-form-urlencoded".to_owned()),
         ];
-        let request = Request {
-            method: "POST".to_owned(),
-            path: "/".to_owned(),
-            headers: headers.map(|(name, value)| (name.to_owned(), value)).into(),
-            body: form.finish(),
-        };
+        self.post("/", &headers, form.finish())
+    }
+
+    /// Sends a request to ECS, and returns the response.
+    pub(crate) fn call_ecs(&self, region: &str, action: &str, request: &Value) -> Value {
+        let headers = [
+            ("authorization", authorization("ecs", region)),
+            ("content-type", "application/x-amz-json-1.1".to_owned()),
+            ("x-amz-target", format!("AmazonEC2ContainerServiceV20141113.{action}")),
+        ];
+        serde_json::from_str(&self.post("/", &headers, request.to_string()).body).unwrap()
+    }
+
+    /// Sends a request that must succeed.
+    pub(crate) fn post(&self, path: &str, headers: &[(&str, String)], body: String) -> Reply {
+        let headers = headers.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+        let mut request = Request { method: "POST".to_owned(), path: path.to_owned(), headers, body };
+        request.headers.insert("host".to_owned(), format!("127.0.0.1:{}", self.port));
         let reply = request.forward(self.port);
-        assert_eq!(reply.status, 200, "{action}: {}", reply.body);
+        assert!(reply.status < 300, "{request:?}: {}", reply.body);
         reply
+    }
+
+    /// Starts tasks in the ECS cluster `production`, and returns their descriptions.
+    pub(crate) fn run_tasks(&self, region: &str, family: &str, count: usize) -> Value {
+        // By default, moto stops a task when the task is described.
+        let transition = json!({ "progression": "manual", "times": u32::MAX });
+        let setting = json!({ "model_name": "ecs::task", "transition": transition });
+        self.post("/moto-api/state-manager/set-transition", &[], setting.to_string());
+
+        let container = json!({ "name": "app", "image": "app", "memory": 512 });
+        let definition =
+            json!({ "family": family, "networkMode": "awsvpc", "containerDefinitions": [container] });
+        self.call_ecs(region, "RegisterTaskDefinition", &definition);
+        let subnets = texts(&self.call("ec2", region, "DescribeSubnets", &[]).body, "subnetId");
+        let request = json!({
+            "cluster": "production",
+            "taskDefinition": family,
+            "count": count,
+            "launchType": "FARGATE",
+            "networkConfiguration": { "awsvpcConfiguration": { "subnets": subnets, "securityGroups": [] } },
+            "tags": [{ "key": "role", "value": "web" }],
+        });
+        self.call_ecs(region, "RunTask", &request)["tasks"].take()
     }
 
     /// Starts instances in one reservation, and returns their IDs.
@@ -121,6 +154,12 @@ impl Drop for Cloud {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+/// Returns the header from which moto reads the service and the region.
+fn authorization(service: &str, region: &str) -> String {
+    let scope = format!("AKIATEST/20260101/{region}/{service}/aws4_request");
+    format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=0")
 }
 
 /// Returns the texts of all elements with this name.

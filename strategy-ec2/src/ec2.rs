@@ -1,0 +1,173 @@
+//! Strategy `ec2`: the running instances of Amazon EC2.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use cluster_sdk::{
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result, View,
+    http::HttpClient,
+};
+use roxmltree::{Document, Node as Element};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::{
+    api::Api,
+    lookup::{self, Attributes, Page, PagedList},
+};
+
+const CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
+/// Filter for the tag that Auto Scaling adds to each instance of a group.
+const GROUP_FILTER: &str = "tag:aws:autoscaling:groupName";
+
+/// Strategy `ec2`.
+pub struct Ec2;
+
+/// Options of the `ec2` strategy, which finds the running instances of Amazon EC2.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Ec2Config {
+    /// Filters of `DescribeInstances` with their values, such as `{ "tag:cluster" = ["shop"] }`. An instance must
+    /// match all filters. `{}` selects all running instances. Required without `auto_scaling_groups`.
+    filters: Option<BTreeMap<String, Vec<String>>>,
+    /// Names of Auto Scaling groups, such as `["shop-blue", "shop-green"]`. An instance must be in one of the groups.
+    #[serde(default)]
+    auto_scaling_groups: Vec<String>,
+    /// Template for the names of nodes, such as "shop@{ip}". Placeholders: `ip`, `id`, `type`, `zone`, and
+    /// `tag.NAME` for tags. Instances without one of these values are left out.
+    name: NameTemplate<Ec2>,
+    /// Address of a node: "private", "public" or "ipv6". Default: "private".
+    #[serde(default)]
+    address: InstanceAddress,
+    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the region of the AWS settings.
+    #[serde(default)]
+    regions: Vec<String>,
+    /// Time between two lookups, plus or minus 10 %. Default: "30s".
+    #[serde(default = "lookup::default_polling_interval")]
+    polling_interval: ConfigDuration,
+    /// Number of instances per page, 5 to 1000. Default: 1000.
+    #[serde(default = "default_page_size")]
+    page_size: u16,
+    /// URL of the API. Default: `AWS_ENDPOINT_URL`, or `https://ec2.{region}.amazonaws.com`.
+    endpoint: Option<String>,
+    /// Options of the HTTP client, such as `{ timeout = "5s", retries = 4 }`.
+    #[serde(default)]
+    http: HttpClient,
+}
+
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum InstanceAddress {
+    #[default]
+    Private,
+    Public,
+    Ipv6,
+}
+
+fn default_page_size() -> u16 {
+    1000
+}
+
+impl Placeholders for Ec2 {
+    const POSSIBLE: &'static [&'static str] = &["ip", "id", "type", "zone", "tag."];
+}
+
+impl Discover for Ec2 {
+    const NAME: &'static str = "ec2";
+    type Config = Ec2Config;
+
+    fn interval(config: &Ec2Config) -> Duration {
+        config.polling_interval.get()
+    }
+
+    fn validate(config: &Ec2Config, _: &LocalNode) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        if config.filters.is_none() && config.auto_scaling_groups.is_empty() {
+            errors.push(ConfigError::new("filters", "is required without auto_scaling_groups"));
+        }
+        if !(5..=1000).contains(&config.page_size) {
+            errors.push(ConfigError::new("page_size", "must be between 5 and 1000"));
+        }
+        errors
+    }
+
+    async fn discover(config: &Ec2Config, ctx: &Context) -> Result<View> {
+        let apis = Api::in_regions("ec2", &config.regions, config.endpoint.as_deref(), &config.http).await?;
+        lookup::discover(config, &apis, &config.name, ctx).await
+    }
+}
+
+impl PagedList for Ec2Config {
+    async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page> {
+        let response = api.post(&[], CONTENT_TYPE, self.request_body(token)).await?;
+        let document =
+            Document::parse(response.text()?).map_err(|err| response.unexpected(err.to_string()))?;
+        let root = document.root_element();
+        if !root.has_tag_name("DescribeInstancesResponse") {
+            return Err(response.unexpected("the document is not a list of instances").into());
+        }
+        let instances =
+            items(root, "reservationSet").flat_map(|reservation| items(reservation, "instancesSet"));
+        Ok(Page {
+            items: instances.map(|instance| attributes(instance, self.address)).collect(),
+            next_token: text(root, "nextToken").map(str::to_owned),
+        })
+    }
+}
+
+impl Ec2Config {
+    fn request_body(&self, token: Option<&str>) -> String {
+        let running = vec!["running".to_owned()];
+        let mut filters = vec![("instance-state-name", &running)];
+        filters.extend(self.filters.iter().flatten().map(|(name, values)| (name.as_str(), values)));
+        if !self.auto_scaling_groups.is_empty() {
+            filters.push((GROUP_FILTER, &self.auto_scaling_groups));
+        }
+
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.append_pair("Action", "DescribeInstances");
+        form.append_pair("Version", "2016-11-15");
+        form.append_pair("MaxResults", &self.page_size.to_string());
+        for (filter_number, (name, values)) in (1..).zip(filters) {
+            form.append_pair(&format!("Filter.{filter_number}.Name"), name);
+            for (value_number, value) in (1..).zip(values) {
+                form.append_pair(&format!("Filter.{filter_number}.Value.{value_number}"), value);
+            }
+        }
+        if let Some(token) = token {
+            form.append_pair("NextToken", token);
+        }
+        form.finish()
+    }
+}
+
+fn attributes(instance: Element<'_, '_>, address: InstanceAddress) -> Attributes {
+    let ip = match address {
+        InstanceAddress::Private => "privateIpAddress",
+        InstanceAddress::Public => "ipAddress",
+        InstanceAddress::Ipv6 => "ipv6Address",
+    };
+    let elements = [("ip", ip), ("id", "instanceId"), ("type", "instanceType"), ("zone", "availabilityZone")];
+    let mut attributes = Attributes::new();
+    for (key, element) in elements {
+        if let Some(value) = text(instance, element) {
+            attributes.insert(key.to_owned(), value.to_owned());
+        }
+    }
+    for tag in items(instance, "tagSet") {
+        if let Some(key) = text(tag, "key") {
+            attributes.insert(format!("tag.{key}"), text(tag, "value").unwrap_or_default().to_owned());
+        }
+    }
+    attributes
+}
+
+/// Returns the items of a list such as `<tagSet><item>…</item></tagSet>`.
+fn items<'a, 'xml>(parent: Element<'a, 'xml>, name: &str) -> impl Iterator<Item = Element<'a, 'xml>> {
+    let lists = parent.children().filter(move |child| child.has_tag_name(name));
+    lists.flat_map(|list| list.children()).filter(Element::is_element)
+}
+
+/// Returns the text of the child with this name, or otherwise of the first such element further inside.
+fn text<'a>(parent: Element<'a, '_>, name: &str) -> Option<&'a str> {
+    parent.children().chain(parent.descendants()).find(|element| element.has_tag_name(name))?.text()
+}

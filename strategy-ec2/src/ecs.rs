@@ -1,0 +1,190 @@
+//! Strategy `ecs`: the running tasks of Amazon ECS.
+
+use std::time::Duration;
+
+use cluster_sdk::{
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result, View,
+    anyhow::bail,
+    http::HttpClient,
+    serde_json::{Value, json},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::{
+    api::Api,
+    lookup::{self, Attributes, Page, PagedList},
+};
+
+const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
+/// Maximum number of tasks that `DescribeTasks` accepts.
+const PAGE_TASKS_MAX: usize = 100;
+
+/// Strategy `ecs`.
+pub struct Ecs;
+
+/// Options of the `ecs` strategy, which finds the running tasks of Amazon ECS. Tasks need the network mode `awsvpc`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EcsConfig {
+    /// Name or ARN of the ECS cluster.
+    cluster: String,
+    /// Selects the tasks of this service. Default: all tasks of the cluster.
+    service: Option<String>,
+    /// Selects the tasks whose task definition has this family. Not allowed together with `service`.
+    family: Option<String>,
+    /// Template for the names of nodes, such as "shop@{ip}". Placeholders: `ip`, `id`, `group`, `zone`, and
+    /// `tag.NAME` for tags. Tasks without one of these values are left out.
+    name: NameTemplate<Ecs>,
+    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the region of the AWS settings.
+    #[serde(default)]
+    regions: Vec<String>,
+    /// Time between two lookups, plus or minus 10 %. Default: "30s".
+    #[serde(default = "lookup::default_polling_interval")]
+    polling_interval: ConfigDuration,
+    /// URL of the API. Default: `AWS_ENDPOINT_URL`, or `https://ecs.{region}.amazonaws.com`.
+    endpoint: Option<String>,
+    /// Options of the HTTP client, such as `{ timeout = "5s", retries = 4 }`.
+    #[serde(default)]
+    http: HttpClient,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListTasksResponse {
+    task_arns: Vec<String>,
+    next_token: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct DescribeTasksResponse {
+    tasks: Vec<Task>,
+    #[serde(default)]
+    failures: Vec<Failure>,
+}
+
+#[derive(Deserialize)]
+struct Failure {
+    arn: String,
+    reason: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Task {
+    task_arn: String,
+    last_status: String,
+    group: Option<String>,
+    availability_zone: Option<String>,
+    #[serde(default)]
+    attachments: Vec<Attachment>,
+    #[serde(default)]
+    tags: Vec<Pair>,
+}
+
+/// Network interface or volume of a task.
+#[derive(Deserialize)]
+struct Attachment {
+    #[serde(default)]
+    details: Vec<Pair>,
+}
+
+/// Tag of a task, or detail of an attachment.
+#[derive(Deserialize)]
+struct Pair {
+    #[serde(alias = "name")]
+    key: String,
+    value: Option<String>,
+}
+
+impl Placeholders for Ecs {
+    const POSSIBLE: &'static [&'static str] = &["ip", "id", "group", "zone", "tag."];
+}
+
+impl Discover for Ecs {
+    const NAME: &'static str = "ecs";
+    type Config = EcsConfig;
+
+    fn interval(config: &EcsConfig) -> Duration {
+        config.polling_interval.get()
+    }
+
+    fn validate(config: &EcsConfig, _: &LocalNode) -> Vec<ConfigError> {
+        if config.service.is_some() && config.family.is_some() {
+            return vec![ConfigError::new("family", "is not allowed together with service")];
+        }
+        Vec::new()
+    }
+
+    async fn discover(config: &EcsConfig, ctx: &Context) -> Result<View> {
+        let apis = Api::in_regions("ecs", &config.regions, config.endpoint.as_deref(), &config.http).await?;
+        lookup::discover(config, &apis, &config.name, ctx).await
+    }
+}
+
+impl PagedList for EcsConfig {
+    async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page> {
+        let listed = self.list_tasks(api, token).await?;
+        let tasks = self.describe_tasks(api, &listed.task_arns).await?;
+        let running = tasks.into_iter().filter(|task| task.last_status == "RUNNING");
+        Ok(Page { items: running.map(Task::into_attributes).collect(), next_token: listed.next_token })
+    }
+}
+
+impl EcsConfig {
+    async fn list_tasks(&self, api: &Api<'_>, token: Option<&str>) -> Result<ListTasksResponse> {
+        let mut request =
+            json!({ "cluster": self.cluster, "desiredStatus": "RUNNING", "maxResults": PAGE_TASKS_MAX });
+        let optional = [
+            ("serviceName", self.service.as_deref()),
+            ("family", self.family.as_deref()),
+            ("nextToken", token),
+        ];
+        for (key, value) in optional {
+            if let Some(value) = value {
+                // Indexing an object adds the key.
+                request[key] = value.into();
+            }
+        }
+        call(api, "ListTasks", &request).await
+    }
+
+    async fn describe_tasks(&self, api: &Api<'_>, arns: &[String]) -> Result<Vec<Task>> {
+        // ECS refuses an empty list.
+        if arns.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = json!({ "cluster": self.cluster, "tasks": arns, "include": ["TAGS"] });
+        let response: DescribeTasksResponse = call(api, "DescribeTasks", &request).await?;
+        // ECS is eventually consistent, so a new task can be listed before it can be described.
+        if let Some(failure) = response.failures.iter().find(|failure| failure.reason != "MISSING") {
+            bail!("cannot describe the task {}: {}", failure.arn, failure.reason);
+        }
+        Ok(response.tasks)
+    }
+}
+
+impl Task {
+    fn into_attributes(self) -> Attributes {
+        let mut details = self.attachments.into_iter().flat_map(|attachment| attachment.details);
+        let ip = details.find(|detail| detail.key == "privateIPv4Address").and_then(|detail| detail.value);
+        let id = self.task_arn.rsplit('/').next().map(str::to_owned);
+        let mut attributes = Attributes::new();
+        for (key, value) in [("ip", ip), ("id", id), ("group", self.group), ("zone", self.availability_zone)]
+        {
+            if let Some(value) = value {
+                attributes.insert(key.to_owned(), value);
+            }
+        }
+        for tag in self.tags {
+            attributes.insert(format!("tag.{}", tag.key), tag.value.unwrap_or_default());
+        }
+        attributes
+    }
+}
+
+async fn call<T: DeserializeOwned>(api: &Api<'_>, action: &str, request: &Value) -> Result<T> {
+    let target = format!("AmazonEC2ContainerServiceV20141113.{action}");
+    let response = api.post(&[("x-amz-target", &target)], CONTENT_TYPE, request.to_string()).await?;
+    Ok(response.json()?)
+}

@@ -1,0 +1,76 @@
+//! One lookup of instances or tasks: all pages of all regions.
+
+use std::collections::BTreeMap;
+
+use cluster_sdk::{ConfigDuration, Context, NameTemplate, Node, Placeholders, Result, View, anyhow::bail};
+
+use crate::api::Api;
+
+/// Maximum number of pages in one region.
+const PAGES_MAX: usize = 1_000;
+
+/// Attributes of an instance or a task. `id` identifies the instance or task, and `ip` is its address.
+pub(crate) type Attributes = BTreeMap<String, String>;
+
+/// Part of the instances or tasks of a region.
+pub(crate) struct Page {
+    pub(crate) items: Vec<Attributes>,
+    pub(crate) next_token: Option<String>,
+}
+
+/// List that a service returns in pages.
+pub(crate) trait PagedList {
+    /// Requests a page. The first page has no token.
+    async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page>;
+}
+
+pub(crate) fn default_polling_interval() -> ConfigDuration {
+    ConfigDuration::from_secs(30)
+}
+
+/// Returns the nodes of all regions. If a page fails, the result is partial, so that no node is removed.
+pub(crate) async fn discover(
+    list: &impl PagedList,
+    apis: &[Api<'_>],
+    template: &NameTemplate<impl Placeholders>,
+    ctx: &Context,
+) -> Result<View> {
+    let mut items = Vec::new();
+    let mut first_error = None;
+    for api in apis {
+        if let Err(err) = add_pages(list, api, &mut items).await {
+            first_error.get_or_insert(err.context(format!("region {}", api.region)));
+        }
+    }
+    let nodes = items.iter().filter_map(|attributes| node(attributes, template, ctx)).collect();
+    ctx.view_unless_failed(nodes, first_error)
+}
+
+/// Adds the items of each page, up to the first page that fails.
+async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Attributes>) -> Result<()> {
+    let mut token = None;
+    for _ in 0..PAGES_MAX {
+        let page = list.page(api, token.as_deref()).await?;
+        items.extend(page.items);
+        token = page.next_token.filter(|token| !token.is_empty());
+        if token.is_none() {
+            return Ok(());
+        }
+    }
+    bail!("the list has more than {PAGES_MAX} pages")
+}
+
+/// Returns the node of an instance or a task. If no name can be formed, the topology shows the reason.
+fn node(attributes: &Attributes, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Option<Node> {
+    let mut node = match template.name(attributes) {
+        Ok(name) => Node::new(name),
+        Err(err) => {
+            ctx.healthy_with_note(format!("{}: {err}", attributes.get("id")?));
+            return None;
+        }
+    };
+    if let Some(ip) = attributes.get("ip") {
+        node = node.address(ip);
+    }
+    Some(node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
+}

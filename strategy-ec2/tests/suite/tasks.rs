@@ -1,0 +1,81 @@
+//! Tests of the strategy `ecs`.
+
+use serde_json::{Value, json};
+
+use crate::{
+    cloud::Cloud,
+    server::{Reply, Server},
+    strategy_process::{KEYS, StrategyProcess},
+};
+
+fn start(region: &str, endpoint: &str, selector: &str) -> StrategyProcess {
+    let config = json!({
+        "cluster": "production",
+        selector: "shop",
+        "name": "{id}@{ip}",
+        "regions": [region],
+        "endpoint": endpoint,
+        "polling_interval": "100ms",
+    });
+    StrategyProcess::start_ecs(&config, &KEYS)
+}
+
+/// DNS would return only eight of the tasks.
+#[test]
+fn finds_all_running_tasks_of_a_family() {
+    let (cloud, region) = (Cloud::shared(), "ap-northeast-1");
+    let strategy = start(region, &cloud.url(), "family");
+    let reason = strategy.wait_for_health("degraded");
+    assert!(reason.contains("ClusterNotFoundException"), "{reason}");
+    cloud.call_ecs(region, "CreateCluster", &json!({ "clusterName": "production" }));
+    assert!(strategy.view().nodes.is_empty());
+
+    cloud.run_tasks(region, "billing", 3);
+    let tasks = cloud.run_tasks(region, "shop", 20);
+    let view = strategy.wait_for_view(|view| view.nodes.len() == 20);
+    assert!(view.is_complete);
+    let arn = tasks[0]["taskArn"].as_str().unwrap();
+    let details = tasks[0]["attachments"][0]["details"].as_array().unwrap();
+    let ip = &details.iter().find(|detail| detail["name"] == "privateIPv4Address").unwrap()["value"];
+    let name = format!("{}@{}", arn.rsplit_once('/').unwrap().1, ip.as_str().unwrap());
+    assert_eq!(view.nodes[&name]["address"], *ip);
+    assert_eq!(view.nodes[&name]["attributes"]["group"], "family:shop");
+    assert_eq!(view.nodes[&name]["attributes"]["tag.role"], "web");
+
+    cloud.call_ecs(region, "StopTask", &json!({ "cluster": "production", "task": arn }));
+    strategy.wait_for_view(|view| view.nodes.len() == 19 && !view.nodes.contains_key(&name));
+}
+
+/// moto has no pages, no tasks of services and no failures. The responses follow the API reference of ECS.
+#[test]
+fn reads_the_pages_of_a_service_and_reports_failed_tasks() {
+    for (failure, is_complete) in [("MISSING", true), ("INTERNAL_ERROR", false)] {
+        let ecs = Server::start(move |request| {
+            let body: Value = serde_json::from_str(&request.body).unwrap();
+            let response = match (body["tasks"][0].as_str(), body["nextToken"].as_str()) {
+                (Some("task/a"), _) => json!({ "tasks": [task("a", "RUNNING"), task("b", "PENDING")] }),
+                (Some("task/c"), _) => json!({ "tasks": [task("c", "RUNNING")] }),
+                (Some(arn), _) => json!({ "tasks": [], "failures": [{ "arn": arn, "reason": failure }] }),
+                _ if body["serviceName"] != "shop" => json!({ "taskArns": [] }),
+                (None, None) => json!({ "taskArns": ["task/a", "task/b"], "nextToken": "second" }),
+                (None, Some("second")) => json!({ "taskArns": ["task/c"], "nextToken": "third" }),
+                (None, Some(_)) => json!({ "taskArns": ["task/d"] }),
+            };
+            Reply::new(200, response.to_string())
+        });
+        let view = start("eu-west-1", &ecs.url(), "service").view();
+        assert_eq!((view.names(), view.is_complete), (vec!["a@10.0.0.1", "c@10.0.0.1"], is_complete));
+    }
+}
+
+fn task(id: &str, status: &str) -> Value {
+    let interface = json!({ "details": [{ "name": "privateIPv4Address", "value": "10.0.0.1" }] });
+    json!({ "taskArn": format!("task/{id}"), "lastStatus": status, "attachments": [interface] })
+}
+
+#[test]
+fn an_invalid_response_is_an_error_and_not_an_empty_list() {
+    let ecs = Server::start(|_| Reply::new(200, "{}"));
+    let reason = start("eu-west-1", &ecs.url(), "service").wait_for_health("degraded");
+    assert!(reason.contains("unexpected response"), "{reason}");
+}
