@@ -60,6 +60,10 @@ def standard(package, shared):
     if "Apache-2.0" in terms:
         whole = [text for text in shared if "Apache License" in text[:200] and "END OF TERMS AND CONDITIONS" in text]
         return min(whole, key=len)
+    if terms == "MIT":
+        own = (pathlib.Path(__file__).parent.parent / "LICENSE").read_text(encoding="utf-8")
+        authors = ", ".join(package["authors"]) or f"The {package['name']} authors"
+        return f"Copyright (c) {authors}\n\n{own[own.index('Permission is hereby granted'):].strip()}"
     if terms == "Zlib":
         return ZLIB.format(authors=", ".join(package["authors"]))
     sys.exit(f"licences: {package['name']} {package['version']} ({terms}) contains no text; add it to standard()")

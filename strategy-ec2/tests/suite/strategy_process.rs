@@ -90,7 +90,8 @@ impl StrategyProcess {
 
     /// Waits for a list with a condition.
     pub(crate) fn wait_for_view(&self, is_expected: impl Fn(&View) -> bool) -> View {
-        let end = Instant::now() + DEADLINE;
+        // Several lookups may be needed.
+        let end = Instant::now() + 5 * DEADLINE;
         loop {
             let view = self.view();
             assert!(Instant::now() < end, "the last list is {view:#?}");

@@ -306,15 +306,15 @@ fn load_grows_with_the_number_of_clients() {
             let begin = now();
             wait_until("the time to pass", || begin.elapsed().as_secs() >= seconds);
         };
-        pass(15);
+        pass(30);
         let work = || {
             let database = "FROM pg_stat_database WHERE datname = 'postgres'";
             [format!("SELECT xact_commit {database}"), format!("SELECT tup_returned {database}")]
                 .map(|sql| count(&sql))
         };
         let before = work();
-        pass(20);
-        let [queries, rows] = [0, 1].map(|index| (work()[index] - before[index]) / 20.0);
+        pass(40);
+        let [queries, rows] = [0, 1].map(|index| (work()[index] - before[index]) / 40.0);
         let connections =
             count("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host'");
         println!("{clients} clients: {connections} connections, {queries} queries/s, {rows} rows/s");
