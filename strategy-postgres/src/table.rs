@@ -66,8 +66,6 @@ impl TableName {
     /// Writes or renews an entry, and returns whether it is new. A node that leaves does not change the entry of its next
     /// start.
     ///
-    /// A late renewal counts as a change, because other nodes may have read the entry as expired.
-    ///
     /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only changes.
     ///
     /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds, probability of
@@ -86,7 +84,6 @@ impl TableName {
                      changed_at = CASE
                          WHEN (n.incarnation, n.addresses, n.attributes, n.state) IS DISTINCT FROM
                              (excluded.incarnation, excluded.addresses, excluded.attributes, excluded.state)
-                             OR n.expires_at < now() + $7 / 4 * interval '1 millisecond'
                          THEN now() ELSE n.changed_at END
                  WHERE excluded.state = 'up' OR n.incarnation = excluded.incarnation
                  RETURNING n.changed_at = now() AS is_changed, n.xmax = 0 AS is_new

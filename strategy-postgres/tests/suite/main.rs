@@ -61,27 +61,6 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
     .unwrap();
 }
 
-/// After an outage, all entries have expired. A node can renew its entry before any other node has marked it.
-#[test]
-fn an_expired_entry_is_found_when_it_is_renewed() {
-    let server = Postgres::start();
-    let _a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": NEVER }));
-    wait_until("the entry", || {
-        server.has_table("cluster_nodes") && server.run("SELECT name FROM cluster_nodes") == "a@h"
-    });
-    server.run(
-        "UPDATE cluster_nodes SET name = 'b@h', changed_at = now() - interval '1 minute', expires_at = now()",
-    );
-    // A daemon without a name writes nothing, so it marks no entry.
-    let mut options = TestOptions::default();
-    options.local.name = None;
-    let reader =
-        options.registry::<Strategy>(json!({ "url": server.url(), "heartbeat_interval": "500ms" })).unwrap();
-    reader.wait_for_report(|_| true).unwrap();
-    server.run("UPDATE cluster_nodes SET expires_at = now() + interval '1 hour'");
-    wait_for_node(&reader, "b@h");
-}
-
 #[test]
 fn notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
@@ -238,7 +217,7 @@ fn another_host_takes_over() {
 fn an_expired_entry_is_found_when_it_is_renewed() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
-    let z = start("z@h", config.clone());
+    let z = start("z@h", config);
     wait_for_node(&z, "z@h");
     let connection = server.run("SELECT pid FROM pg_stat_activity WHERE application_name = 'cluster-host'");
     server.run(
@@ -247,7 +226,7 @@ fn an_expired_entry_is_found_when_it_is_renewed() {
              FROM cluster_nodes, generate_series(1, 500) AS number;
          UPDATE cluster_nodes SET changed_at = 'epoch', expires_at = 'epoch' WHERE name = 'z@h'",
     );
-    let a = start("a@h", config);
+    let a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": "500ms" }));
     wait_for_node(&a, "a@h");
     // The node renews its entry when it connects again.
     server.run(&format!("SELECT pg_terminate_backend({connection})"));
