@@ -308,7 +308,9 @@ impl Peers {
     ) -> (Vec<(Node, LastHeartbeat)>, u32) {
         let range = (Bound::Excluded(after), Bound::Unbounded);
         let alive = self.peers.range::<str, _>(range).map(|(_, peer)| peer);
-        let mut alive = alive.filter(|peer| !peer.has_left && !self.is_silent(peer, now)).peekable();
+        // The receiver gives each node a full time-out. So nodes that have probably crashed are left out.
+        let is_recent = |peer: &Peer| now.saturating_duration_since(peer.received_at) / 2 <= peer.interval;
+        let mut alive = alive.filter(|peer| !peer.has_left && is_recent(peer)).peekable();
         let (mut nodes, mut bytes) = (Vec::new(), 0);
         while let Some(peer) = alive.peek() {
             let mut node = peer.node.clone();
