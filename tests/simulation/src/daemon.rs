@@ -1,22 +1,25 @@
 //! A running daemon: the gossip protocol reports to the membership.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    collections::BTreeSet,
     time::{Duration, UNIX_EPOCH},
 };
 
 use cluster_core::{
-    Backoff, Event, EventKind, Member, Membership, Node, NodeName, Now, Reason, Report, TopologyName, View,
+    Backoff, Event, EventKind, Health, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
+    TopologyName, View,
     membership::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, PrunePolicy,
         TopologySpec,
     },
 };
 use cluster_sdk::LocalNode;
-use strategy_gossip::protocol::{Protection, Protocol};
+use strategy_gossip::protocol::Protocol;
 
-use crate::Options;
+use crate::{
+    options::Options,
+    rules::{GOSSIP, LIST, Rules},
+};
 
 const TCP: ConnectorId = ConnectorId(1);
 const MEMBERS_MAX: usize = 20_000;
@@ -27,12 +30,11 @@ pub(crate) struct Daemon {
     pub(crate) protocol: Protocol,
     pub(crate) membership: Membership,
     local: LocalNode,
-    /// Members according to the events.
-    members: BTreeMap<NodeName, Arc<Member>>,
+    pub(crate) rules: Rules,
     /// Hosts with a connection.
     pub(crate) connections: BTreeSet<usize>,
     pub(crate) cancelled: BTreeSet<OperationId>,
-    /// True time of the next planned call of [`Daemon::handle_timeout`].
+    /// True time of the next planned call of [`Membership::handle_timeout`].
     pub(crate) due: Option<Duration>,
 }
 
@@ -49,33 +51,37 @@ pub struct Loss {
     pub node: NodeName,
 }
 
-fn topology() -> TopologyName {
+fn topology(name: &str) -> TopologyName {
     // The name is valid.
-    TopologyName::try_new("lan").unwrap_or_else(|err| unreachable!("{err}"))
+    TopologyName::try_new(name).unwrap_or_else(|err| unreachable!("{err}"))
 }
 
 impl Daemon {
-    pub(crate) fn new(options: &Options, name: NodeName, address: String, seed: u64, now: Now) -> Self {
+    /// Starts the daemon of a node. `saved` is empty if the daemon has no saved state.
+    pub(crate) fn new(options: &Options, own: &Node, saved: Snapshot, seed: u64, now: Now) -> Self {
         let incarnation = now.wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let local = LocalNode {
             cluster: "shop".to_owned(),
-            name: Some(name),
+            name: Some(own.name().clone()),
             incarnation: u64::try_from(incarnation).unwrap_or_default(),
-            addresses: vec![address],
+            addresses: own.addresses().map(str::to_owned).collect(),
             ..LocalNode::default()
         };
-        let membership = MembershipOptions { local: node(&local), seed, ..MembershipOptions::default() };
+        let membership = MembershipOptions {
+            local: node(&local),
+            seed,
+            revision: saved.revision,
+            members: saved.members.clone(),
+        };
         let mut daemon = Self {
             protocol: Protocol::new(&options.config, seed, now),
             membership: Membership::new(membership, now),
             local,
-            members: BTreeMap::new(),
+            rules: Rules::new(saved, options.config.heartbeat_timeout.get(), now.instant),
             connections: BTreeSet::new(),
             cancelled: BTreeSet::new(),
             due: None,
         };
-        daemon.protocol.set_local(daemon.local.clone(), now.instant);
-        daemon.protocol.set_protection(protection(options), now.instant);
         if options.connects {
             daemon.membership.add_connector(ConnectorSpec {
                 id: TCP,
@@ -90,14 +96,42 @@ impl Daemon {
         }
         let connector = options.connects.then_some(TCP);
         let prune = PrunePolicy::default();
-        daemon
-            .membership
-            .add_topology(TopologySpec { name: topology(), connector, prune, members_max: MEMBERS_MAX }, now);
+        for name in [GOSSIP, LIST].map(topology) {
+            daemon
+                .membership
+                .add_topology(TopologySpec { name, connector, prune, members_max: MEMBERS_MAX }, now);
+        }
+        daemon.membership.restore([], false, now);
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
-        daemon.membership.strategy_started(&topology(), now);
-        let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
-        daemon.report(Report::Reset(first), now);
+        daemon.membership.strategy_started(&topology(LIST), now);
+        daemon.start_gossip(options, now);
         daemon
+    }
+
+    /// Replaces the gossip strategy, as a change of its options does.
+    pub(crate) fn reload(&mut self, options: &Options, seed: u64, now: Now) {
+        self.membership.replace_source(&topology(GOSSIP), now);
+        self.membership.strategy_stopped(&topology(GOSSIP), now);
+        self.protocol = Protocol::new(&options.config, seed, now);
+        self.start_gossip(options, now);
+    }
+
+    fn start_gossip(&mut self, options: &Options, now: Now) {
+        self.protocol.set_local(self.local.clone(), now.instant);
+        self.protocol.set_protection(options.protection(), now.instant);
+        self.membership.strategy_started(&topology(GOSSIP), now);
+        let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
+        self.report(GOSSIP, Report::Reset(first), now);
+    }
+
+    /// Handles an answer of the source, or a failed request.
+    pub(crate) fn handle_answer(&mut self, answer: Option<Vec<Node>>, now: Now) {
+        let health = if answer.is_some() { Health::Running } else { Health::Degraded };
+        if let Some(nodes) = answer {
+            self.rules.handle_answer(&nodes, now.instant);
+            self.report(LIST, Report::Reset(View::complete(nodes)), now);
+        }
+        self.membership.set_health(&topology(LIST), health, None, now);
     }
 
     pub(crate) fn incarnation(&self) -> u64 {
@@ -113,12 +147,13 @@ impl Daemon {
         }
     }
 
-    fn report(&mut self, report: Report, now: Now) {
-        let refused = self.membership.handle_report(&topology(), report, now);
-        assert_eq!(refused, Ok(0), "the membership accepts every report of gossip");
+    fn report(&mut self, name: &str, report: Report, now: Now) {
+        let refused = self.membership.handle_report(&topology(name), report, now);
+        assert_eq!(refused, Ok(0), "the membership accepts every report");
     }
 
     pub(crate) fn handle_connector(&mut self, input: ConnectorInput, now: Now) {
+        self.rules.handle_connector();
         self.membership.handle_connector(TCP, input, now);
     }
 
@@ -130,36 +165,21 @@ impl Daemon {
     pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
         let datagrams = self.protocol.poll_transmit(now);
         if let Some(changes) = self.protocol.poll_changes(now.instant) {
-            self.report(Report::Apply(changes), now);
+            self.rules.handle_gossip(&changes, now.instant);
+            self.report(GOSSIP, Report::Apply(changes), now);
         }
         let events = self.membership.take_events();
-        for event in &events {
-            match (&event.node, &event.member) {
-                (Some(node), Some(member)) => drop(self.members.insert(node.clone(), Arc::clone(member))),
-                (Some(node), None) => drop(self.members.remove(node)),
-                (None, _) => {}
-            }
-        }
+        self.rules.check(&events, now.instant);
         (datagrams, self.membership.take_effects(), events)
     }
 
     /// Checks that the events lead to the members.
     pub(crate) fn check_events(&self) {
-        let members = &self.membership.snapshot().members;
-        assert!(members.iter().eq(self.members.iter()), "the events do not lead to {members:?}");
+        self.rules.check_members(&self.membership.snapshot());
     }
 }
 
 fn node(local: &LocalNode) -> Option<Node> {
     let node = Node::new(local.name.clone()?).with_incarnation(local.incarnation);
     Some(local.addresses.iter().fold(node, |node, address| node.address(address)))
-}
-
-/// Returns the protection of the datagrams.
-pub(crate) fn protection(options: &Options) -> Protection {
-    if options.is_authenticated {
-        Protection::authenticated_gossip(&options.secrets)
-    } else {
-        Protection::gossip(&options.secrets)
-    }
 }

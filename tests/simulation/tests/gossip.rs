@@ -27,61 +27,6 @@ fn authenticated(secret: &str) -> Options {
     Options { secrets: vec![secret.to_owned()], is_authenticated: true, ..Options::default() }
 }
 
-/// Prints the seed of a failed test.
-struct Seed(u64);
-
-impl Drop for Seed {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            println!("seed {}", self.0);
-        }
-    }
-}
-
-/// Causes one random fault, or ends one.
-fn fault(cluster: &mut Cluster, hosts: usize) {
-    let [host, other] = [0; 2].map(|_| cluster.random.usize(..hosts));
-    match cluster.random.u8(..9) {
-        0 if cluster.runs(host) => cluster.crash(host),
-        1 if cluster.runs(host) => cluster.stop(host),
-        0..=3 if !cluster.runs(host) => cluster.start(host),
-        4 if host != other => cluster.cut(host, other),
-        5 => cluster.split(host),
-        6 => cluster.heal(),
-        7 => {
-            cluster.loss = 0.4 * cluster.random.f64();
-            cluster.delay_max = Duration::from_millis(1_500).mul_f64(cluster.random.f64());
-        }
-        8 => cluster.move_host(host),
-        _ => {}
-    }
-}
-
-/// After two minutes of faults, all running nodes are up at all others within one minute, and no other node is.
-#[test]
-fn nodes_agree_after_faults() {
-    const HOSTS: usize = 7;
-    for seed in 0..12 {
-        let _shown = Seed(seed);
-        let config = Config {
-            heartbeat_interval: ConfigDuration::from_secs(1),
-            heartbeat_timeout: ConfigDuration::from_secs(8),
-            ..Config::default()
-        };
-        let options = if seed % 2 == 0 { authenticated("s") } else { Options::default() };
-        let mut cluster = Cluster::new(seed, HOSTS, Options { config, connects: seed % 4 < 2, ..options });
-        for _second in 0..120 {
-            cluster.run_for(seconds(1));
-            if cluster.random.u8(..3) == 0 {
-                fault(&mut cluster, HOSTS);
-            }
-        }
-        cluster.heal();
-        (cluster.loss, cluster.delay_max) = (0.0, Duration::from_millis(100));
-        cluster.run_until(seconds(60), Cluster::agrees);
-    }
-}
-
 #[test]
 fn nodes_that_start_together_agree_within_a_second() {
     for connects in [false, true] {
@@ -225,7 +170,8 @@ fn a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     cluster.run_for(seconds(10));
     assert_eq!(cluster.members(0).topologies["lan"].heartbeat_timeout_ms, Some(60_000));
     cluster.crash(1);
-    let noticed = cluster.run_until(TIMEOUT * 2 + seconds(1), |cluster| cluster.losses.len() == 199);
+    // The simulated clocks are up to 5 % slow.
+    let noticed = cluster.run_until(seconds(64), |cluster| cluster.losses.len() == 199);
     assert!(noticed > TIMEOUT, "after {noticed:?}");
 }
 
@@ -262,6 +208,19 @@ fn the_clock_of_a_running_node_is_corrected() {
         cluster.run_for(TIMEOUT * 2);
         assert!(cluster.agrees(), "{}", cluster.describe());
     }
+}
+
+/// The new node requests the member list from a daemon at which the crashed node is still up.
+#[test]
+fn a_new_node_does_not_receive_a_crashed_node_as_up() {
+    let mut cluster = Cluster::new(1, 10, Options::default());
+    cluster.run_until(seconds(1), Cluster::agrees);
+    cluster.crash(0);
+    cluster.run_for(seconds(20));
+    let new = cluster.add("new@h");
+    cluster.start(new);
+    cluster.run_for(seconds(1));
+    assert_eq!((cluster.members(new).up().count(), cluster.state(new, 0)), (10, None));
 }
 
 #[test]

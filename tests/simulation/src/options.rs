@@ -1,0 +1,29 @@
+//! Options of the simulated daemons.
+
+use strategy_gossip::{Config, protocol::Protection};
+
+/// Options of all daemons.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// Options of the strategy.
+    pub config: Config,
+    /// Secrets. `gossip` can do without.
+    pub secrets: Vec<String>,
+    /// Whether the strategy is `authenticated_gossip`.
+    pub is_authenticated: bool,
+    /// Whether a connector connects the nodes, as `tcp` does.
+    pub connects: bool,
+    /// Whether a second topology polls a [`Source`](crate::Source).
+    pub polls: bool,
+}
+
+impl Options {
+    /// Returns the protection of the datagrams.
+    pub(crate) fn protection(&self) -> Protection {
+        if self.is_authenticated {
+            Protection::authenticated_gossip(&self.secrets)
+        } else {
+            Protection::gossip(&self.secrets)
+        }
+    }
+}

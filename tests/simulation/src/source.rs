@@ -1,0 +1,46 @@
+//! A source that lists the running nodes, as DNS or the API of a cloud does.
+
+use std::time::Duration;
+
+use cluster_core::Node;
+
+/// Time between an answer and the next request.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Behaviour of the source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// Answers list the running nodes.
+    Correct,
+    /// Answers take 20 s, so they are outdated.
+    Slow,
+    /// Requests fail.
+    Failing,
+    /// Answers are empty.
+    Empty,
+    /// Answers omit half of the nodes, and contain a node that does not exist.
+    Wrong,
+}
+
+impl Source {
+    /// Returns how long a request takes.
+    pub(crate) fn delay(self) -> Duration {
+        if self == Self::Slow { Duration::from_secs(20) } else { Duration::from_millis(10) }
+    }
+
+    /// Returns the answer to a request, or `None` if the request fails.
+    pub(crate) fn answer(
+        self,
+        running: impl Iterator<Item = Node>,
+        random: &mut fastrand::Rng,
+    ) -> Option<Vec<Node>> {
+        match self {
+            Self::Correct | Self::Slow => Some(running.collect()),
+            Self::Failing => None,
+            Self::Empty => Some(Vec::new()),
+            Self::Wrong => {
+                Some(running.filter(|_| random.bool()).chain(Node::try_new("invented@h")).collect())
+            }
+        }
+    }
+}
