@@ -81,11 +81,14 @@ defmodule LibclusterTest do
     wait_for_cluster(nodes)
   end
 
-  test "all others" do
+  test "Kubernetes, its DNS strategies, DNSPoll and Rancher find the nodes that libcluster documents" do
     topologies = [
       k8s: [
         strategy: Cluster.Strategy.Kubernetes,
         config: [
+          # The only two additions: the test server has no TLS.
+          kubernetes_master: "http://127.0.0.1",
+          insecure_skip_tls_verify: true,
           mode: :ip,
           kubernetes_node_basename: "myapp",
           kubernetes_selector: "app=myapp",
@@ -117,7 +120,28 @@ defmodule LibclusterTest do
       ]
     ]
 
-    a = start_clustered("a", topologies: topologies)
-    assert call(a, ClusterHost, :await_members, [1, 10_000]) == :ok
+    service = 'elixir-plug-poc.production.svc.cluster.local'
+
+    TestServers.start_dns(%{
+      {'myapp-headless', :a} => {127, 0, 0, 3},
+      {'my-app.example.com', :a} => {127, 0, 0, 4},
+      {'rancher-metadata', :a} => {127, 0, 0, 1},
+      {service, :srv} => {0, 0, 4000, 'pod-0.' ++ service}
+    })
+
+    status = %{phase: "Running", podIP: "127.0.0.2", conditions: [%{type: "Ready", status: "True"}]}
+    pod = %{metadata: %{name: "p", namespace: "my-namespace", uid: "1"}, spec: %{}, status: status}
+
+    TestServers.start_http(%{
+      "/api/v1/namespaces/my-namespace/pods" => %{metadata: %{resourceVersion: "1"}, items: [pod]},
+      "/latest/self/service" => %{containers: [%{ips: ["127.0.0.5"]}]}
+    })
+
+    a = start_clustered("a", topologies: topologies, program: TestServers.program())
+    others = fn -> Enum.map(call(a, ClusterHost, :members, []), & &1.name) -- [a.name] end
+    wait_until(fn -> length(others.()) == 5 end)
+
+    assert Enum.sort(others.()) ==
+             ~w(elixir_plug_poc@pod-0.#{service} my-app@127.0.0.4 myapp@127.0.0.2 myapp@127.0.0.3 myapp@127.0.0.5)a
   end
 end

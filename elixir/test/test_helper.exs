@@ -26,7 +26,7 @@ defmodule TestNode do
   Real nodes. The test controls them through their standard input, so that they are connected only by `ClusterHost`.
   """
 
-  @deadline_ms 20_000
+  @deadline_ms 60_000
 
   @doc """
   Starts a node. If `name` has no host, it is the beginning of a new name. The options are `paths` of code, `arguments`, and `env`.
@@ -47,6 +47,7 @@ defmodule TestNode do
         host: to_charlist(host),
         longnames: true,
         connection: :standard_io,
+        wait_boot: @deadline_ms,
         args: Enum.map(arguments ++ Keyword.get(options, :arguments, []), &to_charlist/1),
         env: Keyword.get(options, :env, [])
       })
@@ -118,6 +119,67 @@ defmodule TestNode do
   end
 end
 
+defmodule TestServers do
+  @moduledoc "A DNS server and an HTTP server with fixed answers, on their default ports. They end with the test."
+
+  @doc "Returns a program that runs `cluster-host` with this DNS server and with a token for Kubernetes."
+  def program do
+    path = Path.join(System.tmp_dir!(), "cluster-host-in-pod-#{System.pid()}")
+
+    File.write!(path, """
+    #!/usr/bin/env -S unshare --mount sh -e
+    echo nameserver 127.0.0.1 > "$0.conf"
+    mount --bind "$0.conf" /etc/resolv.conf
+    mount -t tmpfs tmpfs /run
+    mkdir -p /run/secrets/kubernetes.io/serviceaccount
+    echo token > /run/secrets/kubernetes.io/serviceaccount/token
+    exec "#{Application.app_dir(:cluster_host, "priv/cluster-host")}" "$@"
+    """)
+
+    File.chmod!(path, 0o755)
+    ExUnit.Callbacks.on_exit(fn -> Enum.each([path, path <> ".conf"], &File.rm/1) end)
+    path
+  end
+
+  @doc "Serves one record for each name and type."
+  def start_dns(records) do
+    {:ok, socket} = :gen_udp.open(53, [:binary, active: false, ip: :loopback])
+
+    serve(:dns, fn -> :gen_udp.recv(socket, 0) end, fn {address, port, bytes} ->
+      {:ok, request} = :inet_dns.decode(bytes)
+      [query] = :inet_dns.msg(request, :qdlist)
+      [name, type] = :inet_dns.dns_query(query, [:domain, :type])
+      found = List.wrap(records[{:string.lowercase(name), type}])
+      answers = for data <- found, do: :inet_dns.make_rr(domain: name, type: type, class: :in, data: data)
+      header = :inet_dns.make_header(:inet_dns.msg(request, :header), qr: true, ra: true)
+      response = :inet_dns.make_msg(header: header, qdlist: [query], anlist: answers)
+      :gen_udp.send(socket, address, port, :inet_dns.encode(response))
+    end)
+  end
+
+  @doc "Serves JSON for each path."
+  def start_http(bodies) do
+    {:ok, listener} = :gen_tcp.listen(80, [:binary, active: false, ip: :loopback])
+
+    serve(:http, fn -> :gen_tcp.accept(listener) end, fn socket ->
+      with {:ok, "GET " <> request} <- :gen_tcp.recv(socket, 0) do
+        [path | _] = String.split(request, [" ", "?"])
+        :gen_tcp.send(socket, ["HTTP/1.0 200 OK\r\n\r\n", :cluster_host_json.encode(bodies[path])])
+      end
+
+      :gen_tcp.close(socket)
+    end)
+  end
+
+  defp serve(id, next, handle) do
+    requests = next |> Stream.repeatedly() |> Stream.take_while(&match?({:ok, _}, &1))
+
+    ExUnit.Callbacks.start_supervised!({Task, fn -> for {:ok, request} <- requests, do: handle.(request) end},
+      id: id
+    )
+  end
+end
+
 # `scripts/checks.py` reads the result in the format of Rust tests.
 ExUnit.after_suite(fn %{total: total, failures: failures} ->
   IO.puts(
@@ -125,4 +187,4 @@ ExUnit.after_suite(fn %{total: total, failures: failures} ->
   )
 end)
 
-ExUnit.start()
+ExUnit.start(timeout: 300_000)
