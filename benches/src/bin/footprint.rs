@@ -66,7 +66,7 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
 /// Measures the memory with a state directory, before and after a restart that restores the members.
 fn with_state_directory(table: &mut Table, setup: &Setup, rss: u64) -> Result<(), Box<dyn Error>> {
     let text = fs::read_to_string(&setup.config)?;
-    fs::write(&setup.config, format!("[state]\ndirectory = \"state\"\n{text}"))?;
+    fs::write(&setup.config, text.replace("enabled = false", "directory = \"state\""))?;
     let (daemon, _) = setup.start()?;
     setup.send_heartbeats()?;
     pause(SETTLE);
