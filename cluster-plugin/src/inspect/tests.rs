@@ -129,6 +129,18 @@ fn rejects_unsafe_libraries() {
 }
 
 #[test]
+fn rejects_too_many_library_versions() {
+    const COUNT_OFFSET: usize = 2;
+    let (plugin, endian) = (plugin(), NativeEndian);
+    let header = elf::FileHeader64::<NativeEndian>::parse(&*plugin).unwrap();
+    let sections = header.section_headers(endian, &*plugin).unwrap();
+    let needs = sections.iter().find(|section| section.sh_type(endian) == elf::SHT_GNU_VERNEED).unwrap();
+    let position = usize::try_from(needs.sh_offset(endian)).unwrap() + COUNT_OFFSET;
+    let reason = super::elf::read(&*patched(&plugin, position, &[0xff, 0xff])).unwrap_err().to_string();
+    assert!(reason.contains("more than 1024 library versions"), "{reason}");
+}
+
+#[test]
 fn rejects_plugins_for_other_versions() {
     const OTHER_VERSION: &str = "install the version of the plugin for this cluster-host";
     const NEWER: &str = "install a newer cluster-host";

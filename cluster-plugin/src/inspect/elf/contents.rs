@@ -11,6 +11,9 @@ use object::{
 use super::{Image, damaged, unreadable};
 use crate::inspect::{GlibcVersion, RejectReason};
 
+/// Maximum number of library versions that a plugin needs. A damaged file can repeat each entry 65,535 times.
+const VERSIONS_MAX: usize = 1024;
+
 impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns the symbol that makes the library a plugin, and its address.
     pub(super) fn plugin_symbol(&self) -> Result<(String, u64), RejectReason> {
@@ -70,8 +73,15 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         };
         let strings = self.sections.strings(self.endian, self.data, strings).map_err(damaged)?;
         let mut newest = None;
+        let mut count = 0;
         for need in needs {
-            let (_, versions) = need.map_err(damaged)?;
+            let (library, versions) = need.map_err(damaged)?;
+            count += usize::from(library.vn_cnt.get(self.endian));
+            if count > VERSIONS_MAX {
+                return Err(RejectReason::Damaged(format!(
+                    "the file needs more than {VERSIONS_MAX} library versions"
+                )));
+            }
             for version in versions {
                 let name = version.map_err(damaged)?.name(self.endian, strings).map_err(damaged)?;
                 newest = newest.max(GlibcVersion::parse(name));
