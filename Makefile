@@ -82,6 +82,11 @@ sim: ## Simulate large clusters, and 1,000 clusters with random faults
 simulation:
 	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored
 
+.PHONY: fuzz
+fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
+	scripts/setup-tests.sh fuzz
+	scripts/fuzz.py
+
 .PHONY: setup-tests
 setup-tests: ## Install the Debian packages that `make test` needs
 	scripts/setup-tests.sh

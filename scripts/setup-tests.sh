@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that `make test` needs, or with the argument `all` those of `make test-all`. If a package
-# cannot be installed, the error names it.
+# cannot be installed, the error names it. With the argument `fuzz`, installs only the packages of `make fuzz`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:/usr/sbin:/sbin
@@ -34,6 +34,8 @@ if [[ $set == all ]]; then
         # A second compiler, for one test. It does not replace the one on the PATH.
         /usr/bin/rustc:rustc-web
     )
+elif [[ $set == fuzz ]]; then
+    needed=(c++:g++ python3:python3)
 fi
 
 # NAME...: prevents that Debian starts these servers when they are installed, and at each boot. The tests start their
@@ -64,6 +66,7 @@ missing_packages() {
     for entry in "${needed[@]}"; do
         command -v "${entry%%:*}" >/dev/null || echo "${entry#*:}"
     done
+    [[ $set != fuzz ]] || return 0
     # The programs of PostgreSQL are not in the PATH.
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
     # Debian has these Erlang libraries in separate packages.
@@ -111,6 +114,8 @@ if ((${#missing[@]} > 0)); then
         exit 1
     fi
 fi
+
+[[ $set != fuzz ]] || exit 0
 
 if ! unshare --user --map-root-user --net --mount true 2>/dev/null && ! unshare --net --mount true 2>/dev/null; then
     echo "error: the tests cannot create network namespaces. Do one of these:" >&2

@@ -58,3 +58,9 @@ pub use source::{BuiltinPlugin, Source};
 pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError};
 #[cfg(feature = "loader")]
 pub use {loader::load, subprocess::run_plugin_process};
+
+/// Entry points of `make fuzz`.
+#[cfg(all(fuzzing, feature = "loader"))]
+pub mod fuzz {
+    pub use crate::{inspect::fuzz::elf, subprocess::fuzz::plugin_frame};
+}

@@ -7,6 +7,8 @@ mod byte_reader;
 mod connector;
 mod dist;
 mod epmd;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod strategies;
 
 pub use connector::{DisconnectLive, Erlang, ErlangConfig, Mode, NodeChoice, OnStop};

@@ -19,6 +19,8 @@ mod authenticated;
 mod cipher;
 mod config;
 mod etf;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod health;
 mod message;
 mod probe;

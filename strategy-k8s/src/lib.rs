@@ -11,6 +11,8 @@ mod diagnosis;
 mod endpoint;
 mod environment;
 mod error;
+#[cfg(fuzzing)]
+pub mod fuzz;
 #[cfg(test)]
 mod libcluster_tests;
 mod naming;

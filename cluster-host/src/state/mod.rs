@@ -20,6 +20,8 @@
 
 mod directory;
 mod error;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod health;
 mod limits;
 mod load;

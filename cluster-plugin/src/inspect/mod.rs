@@ -3,6 +3,8 @@
 mod content_hash;
 mod elf;
 mod error;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod glibc_version;
 mod manifest;
 mod permissions;

@@ -18,6 +18,8 @@
 mod child;
 mod deadlines;
 mod frame;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod host_proxy;
 mod inherited_fds;
 mod instance;

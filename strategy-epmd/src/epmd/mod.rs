@@ -9,7 +9,7 @@
 //! [`message`] only encodes and parses. [`client`] and [`registration`] do the I/O.
 
 mod client;
-mod message;
+pub(crate) mod message;
 mod registration;
 #[cfg(test)]
 pub(crate) mod testing;
