@@ -87,6 +87,12 @@ fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each tar
 	scripts/setup-tests.sh fuzz
 	scripts/fuzz.py
 
+.PHONY: faults
+faults: ## Run daemons under faults, and write the effects to target/reliability/faults/
+	scripts/setup-tests.sh faults
+	rm -rf "$(TARGET)/reliability/faults"
+	scripts/checks.py tests:faults
+
 .PHONY: setup-tests
 setup-tests: ## Install the Debian packages that `make test` needs
 	scripts/setup-tests.sh

@@ -8,6 +8,7 @@ A step is a target of the Makefile, such as `clippy`, or one of these:
     tests            the Rust tests without #[ignore], and the documentation tests
     tests:test-all   the Rust tests with #[ignore = "make test-all"]
     tests:soak       the Rust tests with #[ignore = "make soak"]
+    tests:faults     the Rust tests with #[ignore = "make faults"]
 
 One `cargo test --no-run` builds all tests and examples. Then several test binaries run at the same time. The complete
 output of each step is in target/checks/. The last lines are the names of the failed tests and `N passed, M failed`.

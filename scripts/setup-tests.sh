@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that `make test` needs, or with the argument `all` those of `make test-all`. If a package
 # cannot be installed, the error names it. With the argument `fuzz`, installs only the packages of `make fuzz`.
+# The argument `faults` adds the packages of `make faults`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:/usr/sbin:/sbin
@@ -79,6 +80,9 @@ missing_packages() {
     done
     if [[ $set == all ]]; then
         python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
+    fi
+    if [[ $set == faults ]]; then
+        compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
     fi
 }
 

@@ -9,7 +9,7 @@ use std::{
 // The tests of strategy-dns use the same server.
 #[path = "../strategy-dns/src/knot_tests/server.rs"]
 #[expect(dead_code, reason = "the tests of strategy-dns use more functions")]
-mod server;
+pub(crate) mod server;
 
 #[path = "doctor/dns.rs"]
 mod doctor;

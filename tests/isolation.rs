@@ -40,7 +40,7 @@ config = {{ nodes = {STEADY:?} }}
 }
 
 /// Returns the child processes of a daemon.
-fn children(host: &Host) -> Vec<u32> {
+pub(crate) fn children(host: &Host) -> Vec<u32> {
     let pid = host.pid();
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     children.split_whitespace().map(|pid| pid.parse().unwrap()).collect()

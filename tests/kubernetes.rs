@@ -31,8 +31,8 @@ const NAMESPACE: &str = "demo";
 const SLICE: &str = "app-abc";
 
 /// A Kubernetes cluster with a Service, and the files that Kubernetes mounts into its pods.
-struct Site {
-    api: ApiServer,
+pub(crate) struct Site {
+    pub(crate) api: ApiServer,
     served: Served,
     account: ServiceAccount,
     plugins: Plugins,
@@ -40,7 +40,7 @@ struct Site {
 
 impl Site {
     /// Creates a cluster whose API server uses TLS, and accepts only [`TOKEN`].
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let api = ApiServer::new();
         api.accept_tokens(&[TOKEN]);
         let served = api.serve_tls();
@@ -53,7 +53,7 @@ impl Site {
     }
 
     /// Sets the ready pods of the Service.
-    fn publish<'a>(&self, nodes: impl IntoIterator<Item = &'a str>) {
+    pub(crate) fn publish<'a>(&self, nodes: impl IntoIterator<Item = &'a str>) {
         self.api.apply(pods(nodes));
     }
 
@@ -88,12 +88,12 @@ impl Site {
 
     /// Waits until a watch is open. From then on, the daemon receives each change.
     #[track_caller]
-    fn await_watch(&self) {
+    pub(crate) fn await_watch(&self) {
         self.api.wait_for("a watch", DEADLINE, |api| api.watches() == 1);
     }
 
     /// Starts a daemon, and waits until it has found these nodes.
-    fn start_with(&self, nodes: &[&str], options: &str) -> Host {
+    pub(crate) fn start_with(&self, nodes: &[&str], options: &str) -> Host {
         self.publish(nodes.iter().copied());
         let host = self.start(options);
         host.wait_up(nodes);

@@ -14,6 +14,7 @@
 mod black_hole;
 #[path = "doctor/lab.rs"]
 mod doctor;
+mod faults;
 mod hosts;
 mod loss;
 mod partition;
@@ -183,9 +184,14 @@ impl Lab {
         let config = format!(
             "[node]\nname = \"{node}\"\n[topologies.lan]\nstrategy = \"gossip\"\n{line}\n[topologies.lan.config]\n{options}\n"
         );
-        let starter = vec!["nsenter".to_owned(), format!("--net=/run/netns/n{host}"), "--".to_owned()];
+        let starter = self.starter(host);
         let plugins = self.plugins.path().to_owned();
         Host::start(Launch { config, plugins, starter, ..Launch::default() })
+    }
+
+    /// Returns the command that runs a program on a machine.
+    fn starter(&self, host: usize) -> Vec<String> {
+        vec!["nsenter".to_owned(), format!("--net=/run/netns/n{host}"), "--".to_owned()]
     }
 
     /// Starts a daemon on each machine. They discover each other, but make no connections.

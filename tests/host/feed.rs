@@ -125,7 +125,8 @@ impl View {
         }
     }
 
-    fn try_apply(&mut self, data: &str) -> Result<(), String> {
+    /// Applies an event. Fails if the event is invalid, or does not follow the previous event.
+    pub(crate) fn try_apply(&mut self, data: &str) -> Result<(), String> {
         let event: Value = serde_json::from_str(data).map_err(|error| format!("{error}: {data}"))?;
         contract::check_event(&event)?;
         let revision = event["revision"].as_u64().ok_or_else(|| format!("no revision: {data}"))?;
