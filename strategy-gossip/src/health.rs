@@ -29,38 +29,54 @@ pub(crate) enum Problem {
 
 /// All current problems. A problem that only datagrams reveal ends if none of them has arrived for some time.
 #[derive(Debug, Default)]
-pub(crate) struct Health(BTreeMap<Problem, (Reason, Option<Instant>)>);
+pub(crate) struct Health {
+    shown: BTreeMap<Problem, (Reason, Option<Instant>)>,
+    /// Latest other reason of each problem, and its end. It replaces the shown reason when that reason ends.
+    waiting: BTreeMap<Problem, (Reason, Instant)>,
+}
 
 impl Health {
     pub(crate) fn set(&mut self, problem: Problem, reason: impl Into<Reason>) {
-        self.0.insert(problem, (reason.into(), None));
+        self.shown.insert(problem, (reason.into(), None));
     }
 
+    /// Sets a problem that ends by itself. If several nodes cause it, the first reason stays while it is renewed.
+    /// Otherwise, each datagram would cause an event and a log line.
     pub(crate) fn set_until(&mut self, problem: Problem, reason: impl Into<Reason>, end: Instant) {
-        self.0.insert(problem, (reason.into(), Some(end)));
+        let reason = reason.into();
+        if self.shown.get(&problem).is_some_and(|(shown, _)| *shown != reason) {
+            self.waiting.insert(problem, (reason, end));
+        } else {
+            self.shown.insert(problem, (reason, Some(end)));
+        }
     }
 
     pub(crate) fn clear(&mut self, problem: Problem) {
-        self.0.remove(&problem);
+        self.shown.remove(&problem);
+        self.waiting.remove(&problem);
     }
 
     pub(crate) fn has(&self, problem: Problem) -> bool {
-        self.0.contains_key(&problem)
+        self.shown.contains_key(&problem)
     }
 
     /// Removes the problems that have ended.
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
-        self.0.retain(|_, (_, end)| end.is_none_or(|end| now < end));
+        self.shown.retain(|_, (_, end)| end.is_none_or(|end| now < end));
+        self.waiting.retain(|_, (_, end)| now < *end);
+        for (problem, (reason, end)) in &self.waiting {
+            self.shown.entry(*problem).or_insert_with(|| (reason.clone(), Some(*end)));
+        }
     }
 
     /// Returns when the next problem ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.0.values().filter_map(|(_, end)| *end).min()
+        self.shown.values().filter_map(|(_, end)| *end).min()
     }
 
     /// Returns all reasons together. `None` without a problem.
     pub(crate) fn reason(&self) -> Option<Reason> {
-        Reason::join(self.0.values().map(|(reason, _)| reason.clone()))
+        Reason::join(self.shown.values().map(|(reason, _)| reason.clone()))
     }
 }
 
