@@ -81,7 +81,7 @@ fn wait_health_event(host: &Host, health: &str, part: &str) {
     host.wait(&format!("{health} with {part:?}"), |view| {
         let last = view.events.iter().rfind(|event| event["type"] == "topology_changed");
         last.is_some_and(|event| {
-            event["health"] == health && event["reason"].as_str().unwrap_or_default().contains(part)
+            event["status"]["health"] == health && event["reason"].as_str().unwrap_or_default().contains(part)
         })
     });
 }

@@ -144,6 +144,7 @@ fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
     });
     wait_down(lab, &hosts);
     hosts[2].wait("the other nodes to be down", |view| view.up().len() == 1);
+    assert_eq!(hosts[2].log().matches("its clock differs").count(), 1, "a problem is logged once");
     write_file(clock, "+0");
     let up_after = within(10, || hosts.iter().for_each(|host| host.wait_up(&lab.nodes(lab.all()))));
     let recovered_after = up_after + within(TIMEOUT_S, || wait_recovery(lab, &hosts));
