@@ -293,3 +293,13 @@ fn explain_prints_why_a_node_is_a_member() {
     }
     assert!(errors.contains("unknown@127.0.0.1"), "{errors}");
 }
+
+#[test]
+fn events_have_the_reason_of_the_change() {
+    let lan = Lan::new();
+    let (alice, bob) = (lan.start(ALICE, ""), lan.start(BOB, ""));
+    alice.wait_up(&[ALICE, BOB]);
+    bob.terminate();
+    alice.wait_up(&[ALICE]);
+    assert_eq!(alice.view().events_of("node_left", BOB).next().unwrap()["reason"], "the node left");
+}
