@@ -86,7 +86,7 @@ impl Topology {
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
         self.add_part(index, part, now);
         if let Some(local) = local {
-            self.is_local_leaving = local.is_leaving();
+            self.handle_local(&local);
         }
         let mut accepted = Accepted::default();
         let confirmation = Confirmation { now, part: 1 << index };
@@ -111,6 +111,15 @@ impl Topology {
         }
         self.has_answered |= self.answers.iter().all(|answer| !answer.is_awaited);
         Ok(accepted)
+    }
+
+    /// Handles a report about the local node.
+    fn handle_local(&mut self, local: &Node) {
+        if self.is_local_leaving != local.is_leaving() {
+            self.is_local_leaving = local.is_leaving();
+            // Earlier lists describe the local node differently.
+            self.forget_lists();
+        }
     }
 
     /// Returns the number of a part, or the next number for a new part.
@@ -144,7 +153,7 @@ impl Topology {
         let index = self.part_index(changes.part.as_ref())?;
         self.add_part(index, changes.part.clone(), now);
         if let Ok(index) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
-            self.is_local_leaving = upserts.remove(index).is_leaving();
+            self.handle_local(&upserts.remove(index));
         }
         let mut accepted = Accepted::default();
         for name in &removals {

@@ -273,10 +273,7 @@ impl fmt::Display for Op {
             Self::Down(id, number, nodes) => {
                 write!(f, "{} down {nodes}{}", connector(*id), generation(number))
             }
-            Self::Connections(id, number, nodes) => {
-                write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))
-            }
-            Self::List(id, number, nodes) => {
+            Self::Connections(id, number, nodes) | Self::List(id, number, nodes) => {
                 write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))
             }
             Self::NoList(id, result) => write!(f, "{} gives no list, {}", connector(*id), outcome(result)),

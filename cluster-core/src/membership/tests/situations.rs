@@ -485,6 +485,16 @@ fn a_beam_pod_drains() {
     cluster.report_connection("b", Err("disconnected".into()));
     cluster.wait(60);
     cluster.check("a:down b:down");
+
+    // If two parts of a source disagree about the local node, the last answer decides.
+    let mut cluster = Scenario::new(Beam);
+    cluster.run();
+    cluster.accept("a");
+    cluster.list_part("first", "me");
+    cluster.list_part("second", "me!");
+    cluster.list_part("first", "a me");
+    cluster.wait(1);
+    cluster.check("a");
 }
 
 #[test]
