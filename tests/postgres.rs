@@ -7,7 +7,7 @@ mod redis;
 #[expect(dead_code, reason = "the tests of the crate use more of it")]
 mod server;
 
-use std::{fs, net::TcpListener, time::Duration};
+use std::{fs, net::TcpListener, thread, time::Duration};
 
 use test_support::{now, wait_until};
 
@@ -115,33 +115,45 @@ fn outage<S: Store>(store: &mut S, cluster: &Cluster, fail: fn(&mut S), seconds:
     cluster.assert_no_loss();
 }
 
-fn postgres_outage(fail: fn(&mut Postgres), seconds: u64, reason: &str) {
+/// Runs each kind of outage for a minute, at the same time, each with its own server.
+fn long_outages<S: Store>(start_server: fn() -> S, plugin: &str) {
+    let run = |fail: fn(&mut S), reason| {
+        let (mut server, plugins) = (start_server(), Plugins::with(&[plugin]));
+        let cluster = Cluster::start(&plugins, &server.config(), 5);
+        outage(&mut server, &cluster, fail, 60, reason);
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| run(S::stop, "Connection refused"));
+        scope.spawn(|| run(S::freeze, "did not answer within 5 s"));
+        scope.spawn(|| run(S::kill, "Connection refused"));
+    });
+}
+
+fn postgres_outage(fail: fn(&mut Postgres), reason: &str) {
     let mut server = Postgres::start();
     let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 5);
-    outage(&mut server, &cluster, fail, seconds, reason);
+    outage(&mut server, &cluster, fail, OUTAGE, reason);
 }
 
 #[test]
 fn a_stopped_database_changes_no_member() {
-    postgres_outage(Store::stop, OUTAGE, "Connection refused");
+    postgres_outage(Store::stop, "Connection refused");
 }
 
 #[test]
 fn a_frozen_database_changes_no_member() {
-    postgres_outage(Store::freeze, OUTAGE, "did not answer within 5 s");
+    postgres_outage(Store::freeze, "did not answer within 5 s");
 }
 
 #[test]
 fn a_killed_database_changes_no_member() {
-    postgres_outage(Store::kill, OUTAGE, "Connection refused");
+    postgres_outage(Store::kill, "Connection refused");
 }
 
 #[test]
 #[ignore = "make test-all"]
 fn outages_of_a_minute_change_no_member() {
-    postgres_outage(Store::stop, 60, "Connection refused");
-    postgres_outage(Store::freeze, 60, "did not answer within 5 s");
-    postgres_outage(Store::kill, 60, "Connection refused");
+    long_outages(Postgres::start, POSTGRES);
 }
 
 /// The interval is so long that only notifications can be the cause. The cluster grows from two nodes to five, and

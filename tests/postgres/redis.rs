@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::{Process, free_port, tied};
 
-use super::{Cluster, OUTAGE, Store, outage};
+use super::{Cluster, OUTAGE, Store, long_outages, outage};
 use crate::host::{Plugins, REDIS};
 
 struct Redis {
@@ -74,9 +74,5 @@ fn outages_change_no_member() {
 #[test]
 #[ignore = "make test-all"]
 fn long_outages_change_no_member() {
-    let mut redis = Redis::start();
-    let cluster = Cluster::start(&Plugins::with(&[REDIS]), &redis.config(), 5);
-    outage(&mut redis, &cluster, Store::stop, 60, "Connection refused");
-    outage(&mut redis, &cluster, Store::freeze, 60, "did not answer within 5 s");
-    outage(&mut redis, &cluster, Store::kill, 60, "Connection refused");
+    long_outages(Redis::start, REDIS);
 }

@@ -1,10 +1,6 @@
 //! The gossip protocol in a cluster of many nodes. `docs/membership.md` lists some of these tests.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "test helpers, which the setting for tests does not reach"
-)]
+#![expect(clippy::unwrap_used, reason = "test helpers, which the setting for tests does not reach")]
 
 use std::{net::Ipv4Addr, time::Duration};
 
