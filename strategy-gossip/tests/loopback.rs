@@ -340,7 +340,8 @@ fn nodes_find_each_other_by_unicast() {
 
 #[test]
 fn nodes_find_each_other_during_a_flood_of_junk() {
-    let net = Net::new(6);
+    // The receive buffers are often full, so any single heartbeat can be lost.
+    let net = Net::new(6).with("heartbeat_interval", json!("20ms"));
     let flooded = net.start(node("flooded@127.0.0.1", 1));
     let is_over = Arc::new(AtomicBool::new(false));
     let flood = std::thread::spawn({
@@ -359,9 +360,7 @@ fn nodes_find_each_other_during_a_flood_of_junk() {
         }
     });
     counts(&flooded, "datagrams_unreadable", 10_000);
-    // The receive buffer is always full, so only some of the heartbeats arrive.
-    let quick = net.with("heartbeat_interval", json!("20ms")).with("heartbeat_timeout", json!("60s"));
-    let new_node = quick.start(node("newcomer@127.0.0.1", 1));
+    let new_node = net.start(node("newcomer@127.0.0.1", 1));
     wait_for_node(&flooded, "newcomer@127.0.0.1");
     wait_for_node(&new_node, "flooded@127.0.0.1");
     flooded.stop().unwrap();
