@@ -93,6 +93,10 @@ faults: ## Run daemons under faults, and write the effects to target/reliability
 	rm -rf "$(TARGET)/reliability/faults"
 	scripts/checks.py tests:faults
 
+.PHONY: reliability
+reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reliability.md
+	scripts/reliability.py
+
 .PHONY: setup-tests
 setup-tests: ## Install the Debian packages that `make test` needs
 	scripts/setup-tests.sh

@@ -30,6 +30,7 @@ OUTPUTS = Path(os.environ.get("CARGO_TARGET_DIR", "target")).absolute() / "check
 CONCURRENT_BINARIES = 3
 STEP_SECONDS_MAX = 1800
 SHOWN_LINES_MAX = 60
+RANDOM_OPTIONS = " ".join(f"{name}={value}" for name, value in os.environ.items() if name.startswith(("PROPTEST_", "SIM_")))
 
 RESULT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.MULTILINE)
 IGNORED = re.compile(r"^test (\S+) \.\.\. ignored, .*make (\S+)$", re.MULTILINE)
@@ -73,12 +74,13 @@ class Binary:
         output = "".join(self.output("--exact", name) for name in names)
         return [name for name, reason in IGNORED.findall(output) if reason == mark]
 
-    def run(self, tests: list[str]) -> Outcome:
+    def run(self, mark: str, tests: list[str]) -> Outcome:
         """Runs the marked tests with these names, or all tests without a mark."""
         # Marked tests load the machine, or wait for each other's Cargo. So they run one after the other.
-        options = ["--ignored", "--test-threads=1", "--exact", *tests] if tests else []
-        random = " ".join(f"{name}={value}" for name, value in os.environ.items() if name.startswith("PROPTEST_"))
-        repeat = f"{random} {CARGO} test {self.selector} -- {'--ignored ' if tests else ''}--exact"
+        # Fault tests only wait.
+        threads = [] if mark == "faults" else ["--test-threads=1"]
+        options = ["--ignored", *threads, "--exact", *tests] if tests else []
+        repeat = f"{RANDOM_OPTIONS} {CARGO} test {self.selector} -- {'--ignored ' if tests else ''}--exact"
         outcome = run(self.name, [self.path, *options], repeat, self.directory, self.environment())
         if "REPEAT_FAILED" in os.environ:
             self.repeat_failed(outcome, options[:1], repeat)
@@ -115,7 +117,8 @@ def run(name: str, command: list[str], repeat: str, directory: Path, environment
     results = RESULT.findall(text)
     outcome = Outcome(sum(int(passed) for passed, _ in results))
     for test, output in FAILURE.findall(text):
-        outcome.failures[f"{name}: {test}"] = f"{output.strip()}\n\nrepeat: {repeat} {test}"
+        selection = "" if command[0] == "make" else test
+        outcome.failures[f"{name}: {test}"] = f"{output.strip()}\n\nrepeat: {repeat} {selection}"
     if code != 0 and not outcome.failures:
         outcome.failures[name] = f"{text.strip()}\n\nexit code: {code}\nrepeat: {repeat}"
     if code == 0 and not results:
@@ -153,7 +156,7 @@ def rust_tests(mark: str) -> list[Outcome]:
         return [Outcome(failures={"build": "The errors of the compiler are above."})]
     with ThreadPoolExecutor(CONCURRENT_BINARIES) as pool:
         selected = [(binary, binary.marked(mark) if mark else []) for binary in binaries]
-        jobs = [pool.submit(binary.run, tests) for binary, tests in selected if tests or not mark]
+        jobs = [pool.submit(binary.run, mark, tests) for binary, tests in selected if tests or not mark]
         if not mark:
             command = [CARGO, "test", "--doc", "--no-fail-fast"]
             jobs.append(pool.submit(run, "documentation", command, " ".join(command), Path(), dict(os.environ)))
@@ -169,7 +172,7 @@ def main() -> int:
         if kind == "tests":
             outcomes += rust_tests(mark)
         else:
-            outcomes.append(run(step, ["make", step], f"make {step}", Path(), dict(os.environ)))
+            outcomes.append(run(step, ["make", step], f"{RANDOM_OPTIONS} make {step}", Path(), dict(os.environ)))
     failures = {name: text for outcome in outcomes for name, text in outcome.failures.items()}
     for name, text in failures.items():
         print(f"\n==== {name}", *text.splitlines()[-SHOWN_LINES_MAX:], sep="\n")

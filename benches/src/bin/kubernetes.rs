@@ -193,8 +193,8 @@ fn rolling_update(table: &mut Table) -> Result<()> {
     let kinds_of =
         |index: usize| seen.get(&node_name(index)).map(|kinds| kinds.join(" ")).unwrap_or_default();
     for (which, indices, expected) in [
-        ("old", 0..ROLLED, "node_discovered node_up node_updated node_down node_left"),
-        ("new", ROLLED..2 * ROLLED, "node_discovered node_up"),
+        ("old", 0..ROLLED, "node_discovered node_up node_down node_left"),
+        ("new", ROLLED..2 * ROLLED, "node_discovered node_updated node_up"),
     ] {
         let mut sequences: BTreeMap<String, usize> = BTreeMap::new();
         indices.for_each(|index| *sequences.entry(kinds_of(index)).or_default() += 1);
@@ -210,7 +210,9 @@ fn rolling_update(table: &mut Table) -> Result<()> {
 /// Measures the memory and the number of requests to the server, while no pod changes.
 fn idle(table: &mut Table) -> Result<()> {
     let (few, many) = (Lab::new(FEW)?, Lab::new(MANY)?);
-    let without_topology = few.host_at("no-topology", Topology::None)?;
+    // This daemon needs its own configuration file, because daemons reload a changed file.
+    let empty = Lab::new(FEW)?;
+    let without_topology = empty.host_at("no-topology", Topology::None)?;
     let hosts = [(&few, few.host(Topology::Kubernetes)?), (&many, many.host(Topology::Kubernetes)?)];
     for (lab, _host) in &hosts {
         lab.server.wait_for("the watch", PATIENCE, |server| server.watches() == 1);

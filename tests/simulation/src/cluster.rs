@@ -58,7 +58,7 @@ struct Host {
     address: Ipv4Addr,
     clock: Clock,
     daemon: Option<Daemon>,
-    /// Number of the daemon's start. What was planned for an earlier one does not happen.
+    /// Number of the daemon's start. Inputs for an earlier start are dropped.
     start: u64,
     /// Since when the daemon is frozen, with the inputs that wait for it.
     frozen: Option<(Duration, Vec<Input>)>,
@@ -72,7 +72,7 @@ struct Datagram {
     content: Arc<[u8]>,
 }
 
-/// What happens to a host at a time.
+/// Future input of a daemon.
 #[derive(Debug)]
 struct Planned {
     host: usize,

@@ -1,0 +1,107 @@
+#!/usr/bin/env python3
+"""Writes the tables and plots of docs/reliability.md from the results of `make sim`, `make fuzz` and `make faults`."""
+
+import datetime
+import html
+import json
+import os
+import re
+import statistics
+import subprocess
+import sys
+from pathlib import Path
+
+RESULTS = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "reliability"
+PAGE = Path("docs/reliability.md")
+
+
+def main():
+    os.chdir(Path(__file__).resolve().parent.parent)
+    sections = {
+        "versions": versions(),
+        "faults": faults(read("faults/*.json", "make faults")),
+        "sim": simulations(read("sim/*.json", "make sim")),
+        "fuzz": fuzzing(read("fuzz.json", "make fuzz")[0]),
+        "planted": planted_bugs(),
+    }
+    marked = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
+    PAGE.write_text(marked.sub(lambda match: f"{match[1]}\n{sections[match[2]]}\n\n{match[3]}", PAGE.read_text()))
+
+
+def read(pattern, command):
+    results = [json.loads(path.read_text()) for path in sorted(RESULTS.glob(pattern))]
+    return results or sys.exit(f"error: {RESULTS / pattern} is missing; run {command}")
+
+
+def versions():
+    commit = subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], text=True).strip()
+    rust = subprocess.check_output(["rustc", "--version"], text=True).split()[1]
+    linux = re.match(r"[\d.]+", os.uname().release)[0]
+    return f"Results of {datetime.date.today()}: commit {commit}, Rust {rust}, Linux {linux}, {os.cpu_count()} cores."
+
+
+def faults(results):
+    rows = []
+    for result in results:
+        shown = f"after {result['shown_after_s']:.1f} s: {result['shown']}" if result["shown"] else "not shown"
+        rows.append([result["fault"], result["injected"], shown, result["lost"], f"{result['recovered_after_s']:.1f} s"])
+    bars = [(result["fault"], round(result["recovered_after_s"], 1)) for result in results]
+    picture = plot("faults", "Seconds from the end of the fault to the recovery", sorted(bars, key=lambda bar: bar[1]))
+    return table(["Fault", "Injection", "Shown", "Lost", "Recovery"], rows) + picture
+
+
+def simulations(results):
+    rows, all_times = [], []
+    for result in sorted(results, key=lambda result: result["nodes"]):
+        times = result["recovered_after_s"]
+        all_times += times
+        recovery = [f"{figure(times):.1f} s" for figure in (statistics.median, max)]
+        rows.append([f"{len(times):,}", result["nodes"], result["minutes"], result["seed"], *recovery])
+    bars = [(f"{low} to {low + 5} s", sum(low <= time < low + 5 for time in all_times)) for low in range(0, 60, 5)]
+    picture = plot("sim", "Simulated clusters by their time to recover", bars)
+    return table(["Clusters", "Nodes", "Minutes with faults", "Seed", "Median recovery", "Longest recovery"], rows) + picture
+
+
+def fuzzing(results):
+    figures = ["seconds", "executions", "edges", "memory_mib"]
+    rows = [
+        [f"`{result['target']}`", *(f"{result[key]:,}" for key in figures), "passed" if result["passed"] else "failed"]
+        for result in results
+    ]
+    return table(["Decoder", "Seconds", "Inputs", "Code edges reached", "MiB", "Result"], rows)
+
+
+def planted_bugs():
+    rows = []
+    for path in sorted(Path("tests/planted").glob("*.patch")):
+        bug, command = path.read_text().splitlines()[:2]
+        rows.append([f"`{path.stem}`", bug, f"`{command.removeprefix('Found by: ')}`"])
+    return table(["Name", "Bug", "Command that fails"], rows)
+
+
+def table(titles, rows):
+    return "\n".join(f"| {' | '.join(map(str, row))} |" for row in [titles, ["---"] * len(titles), *rows])
+
+
+def plot(name, title, bars):
+    """Writes a bar chart. Returns the Markdown that shows the chart."""
+    scale = 400 / (max(value for _, value in bars) or 1)
+    lines = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="640" height="{50 + 22 * len(bars)}" font-family="sans-serif" font-size="13">',
+        '<rect width="100%" height="100%" fill="white"/>',
+        f'<text x="12" y="24" font-weight="bold">{title}</text>',
+    ]
+    for index, (label, value) in enumerate(bars):
+        top, width = 40 + 22 * index, round(value * scale)
+        lines.append(
+            f'<text x="172" y="{top + 13}" text-anchor="end">{html.escape(label)}</text>'
+            f'<rect x="180" y="{top}" width="{width}" height="16" fill="steelblue"/>'
+            f'<text x="{186 + width}" y="{top + 13}">{value:,}</text>'
+        )
+    file = PAGE.with_name(f"reliability-{name}.svg")
+    file.write_text("\n".join([*lines, "</svg>\n"]))
+    return f"\n\n![{title}]({file.name})"
+
+
+if __name__ == "__main__":
+    main()
