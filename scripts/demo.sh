@@ -112,6 +112,7 @@ do :; done
 for name in alice bob carol; do
     cat >"$dir/$name.toml" <<TOML
 cluster = "demo"
+state.enabled = false
 
 [node]
 name = "$name@127.0.0.1"
