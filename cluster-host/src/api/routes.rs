@@ -27,7 +27,7 @@ use super::{
     prometheus_sd::TargetsQuery,
     reload::reload_result,
     response::{JSON, TEXT, respond, respond_json},
-    sse::{End, EventStream},
+    sse::{End, EventEncoder, EventStream},
 };
 use crate::{controller::ReloadError, status::plugin_list};
 
@@ -42,6 +42,7 @@ pub(super) struct AppState {
     pub(super) backend: Arc<dyn Backend>,
     /// One permit per event stream.
     pub(super) subscribers: Arc<Semaphore>,
+    pub(super) encoder: EventEncoder,
     pub(super) shutdown: Shutdown,
     pub(super) keep_alive_interval: Duration,
 }
@@ -239,7 +240,7 @@ async fn events(
         Some(false) => End::At(log.cursor()),
         None | Some(true) => End::shutdown(state.shutdown.clone(), state.keep_alive_interval),
     };
-    let stream = EventStream::new(log, since, end, subscriber);
+    let stream = EventStream::new(log, since, end, subscriber, state.encoder.clone());
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
     Ok(respond("text/event-stream", stream.into_body()))

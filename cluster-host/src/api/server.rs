@@ -12,6 +12,7 @@ use super::{
     page, probes,
     problem::method_not_allowed,
     routes::{self, AppState},
+    sse::EventEncoder,
 };
 use crate::net::{Listener, ListeningSocket};
 
@@ -71,6 +72,7 @@ pub async fn serve(
         let state = AppState {
             backend,
             subscribers: Arc::new(Semaphore::new(limits.subscribers_max())),
+            encoder: EventEncoder::default(),
             shutdown: shutdown.clone(),
             keep_alive_interval: limits.keep_alive_interval,
         };

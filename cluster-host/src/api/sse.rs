@@ -3,7 +3,12 @@
 //! A chunk is written when the connection has room for it. A slow client therefore costs the memory of one chunk and
 //! does not slow down others: its position in the log is a cursor.
 
-use std::{convert::Infallible, io::Write as _, time::Duration};
+use std::{
+    convert::Infallible,
+    io::Write as _,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use axum::body::{Body, Bytes};
 use cluster_client::{EventMessage, Resync};
@@ -27,6 +32,7 @@ pub(super) struct EventStream {
     subscription: Subscription<Event, Snapshot>,
     end: End,
     unsent: Unsent,
+    encoder: EventEncoder,
     subscriber: SubscriberGuard,
 }
 
@@ -59,11 +65,29 @@ impl End {
     }
 }
 
+/// Encodes events for all clients. Clients that keep up need the same chunk, so the latest chunk is kept.
+#[derive(Debug, Clone, Default)]
+pub(super) struct EventEncoder(Arc<Mutex<Option<EncodedEvents>>>);
+
+#[derive(Debug)]
+struct EncodedEvents {
+    after: Cursor,
+    /// Revision of the last event.
+    last: u64,
+    chunk: Bytes,
+}
+
 impl EventStream {
     /// Creates a stream of the events after `since`. Without it the stream begins with a resync.
-    pub(super) fn new(log: &EventLog, since: Option<Cursor>, end: End, subscriber: SubscriberGuard) -> Self {
+    pub(super) fn new(
+        log: &EventLog,
+        since: Option<Cursor>,
+        end: End,
+        subscriber: SubscriberGuard,
+        encoder: EventEncoder,
+    ) -> Self {
         let subscription = log.subscribe(since.map_or(Start::Snapshot, Start::After));
-        Self { begin: None, subscription, end, unsent: Unsent::Nothing, subscriber }
+        Self { begin: None, subscription, end, unsent: Unsent::Nothing, encoder, subscriber }
     }
 
     /// Sends nothing until `begin` is ready.
@@ -85,7 +109,7 @@ impl EventStream {
             begin.await;
         }
         loop {
-            if let Some((chunk, revision)) = self.unsent.next_chunk() {
+            if let Some((chunk, revision)) = self.unsent.next_chunk(&self.encoder) {
                 self.subscriber.sent(revision);
                 return Some(chunk);
             }
@@ -125,20 +149,39 @@ impl Unsent {
     }
 
     /// Returns the next chunk and the revision of the last event in it, or `None` if everything is sent.
-    fn next_chunk(&mut self) -> Option<(Bytes, u64)> {
-        let mut chunk = Vec::new();
-        let (revision, is_complete) = match self {
+    fn next_chunk(&mut self, encoder: &EventEncoder) -> Option<(Bytes, u64)> {
+        let (chunk, revision, is_complete) = match self {
             Self::Nothing => return None,
-            Self::Resync(list) => (list.revision(), list.write_chunk(&mut chunk)),
+            Self::Resync(list) => {
+                let mut chunk = Vec::new();
+                let is_complete = list.write_chunk(&mut chunk);
+                (chunk.into(), list.revision(), is_complete)
+            }
             Self::Events { batch, after, last } => {
-                write_events(&mut chunk, batch, after, *last);
-                (after.revision, after.revision == *last)
+                let chunk = encoder.encode(batch, after, *last);
+                (chunk, after.revision, after.revision == *last)
             }
         };
         if is_complete {
             *self = Self::Nothing;
         }
-        Some((chunk.into(), revision))
+        Some((chunk, revision))
+    }
+}
+
+impl EventEncoder {
+    /// Returns a chunk with events after a cursor, at most up to the revision `last`, and moves the cursor.
+    fn encode(&self, batch: &Batch<Event>, after: &mut Cursor, last: u64) -> Bytes {
+        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        latest.take_if(|encoded| encoded.after != *after || encoded.last > last);
+        let encoded = latest.get_or_insert_with(|| {
+            let (mut chunk, mut end) = (Vec::new(), *after);
+            write_events(&mut chunk, batch, &mut end, last);
+            chunk.shrink_to_fit();
+            EncodedEvents { after: *after, last: end.revision, chunk: chunk.into() }
+        });
+        after.revision = encoded.last;
+        encoded.chunk.clone()
     }
 }
 
