@@ -35,9 +35,13 @@ impl Membership {
             }
             for report in member.topologies.iter() {
                 let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-                let is_silent = report.connection == ConnectionState::None
+                let is_down = report.connection == ConnectionState::None
+                    && report.reason.is_some()
                     && matches!(member.state, MemberState::Down | MemberState::Discovered);
-                topology.restore(node(member), report.since, is_silent, now);
+                // A silent node has a time of removal. A node that is only not ready has none.
+                let is_silent = is_down && (report.removed_at.is_some() || topology.spec.prune.never);
+                let node = if is_down && !is_silent { node(member).with_not_ready() } else { node(member) };
+                topology.restore(node, report.since, is_silent, now);
                 let connector = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id));
                 if let Some(connector) = connector {
                     connector.restore(member, report, now);

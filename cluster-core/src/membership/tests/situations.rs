@@ -378,6 +378,12 @@ fn the_daemon_restarts_with_its_state() {
     cluster.list("a b c");
     cluster.check_no_events();
 
+    // A node that is not ready stays while the source does not answer.
+    cluster.list("a b? c");
+    cluster.restart();
+    cluster.wait(7_200);
+    cluster.check("a b:down c");
+
     let mut cluster = Scenario::with(Tcp, "a b c");
     cluster.restart();
     cluster.wait(1);
