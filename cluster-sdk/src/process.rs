@@ -4,9 +4,11 @@
 //! together with all processes that it started.
 
 use std::{
+    env,
     ffi::OsStr,
     fmt, io,
     os::{fd::OwnedFd, unix::process::CommandExt as _},
+    path::PathBuf,
     pin::pin,
     process::{Child, ExitStatus, Stdio},
     sync::{Arc, Mutex, PoisonError},
@@ -14,7 +16,10 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::{
+    fs::{Access, access},
+    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::unix::pipe::{Receiver, Sender},
@@ -57,6 +62,7 @@ const STACK_BYTES: usize = 64 * 1024;
 /// ```
 pub struct Command<'a> {
     command: std::process::Command,
+    program: String,
     environment: Environment<'a>,
     input: &'a [u8],
     timeout: Option<Duration>,
@@ -137,9 +143,12 @@ impl<'a> Command<'a> {
     #[must_use]
     pub fn new(words: &[String], environment: Environment<'a>) -> Self {
         let mut words = words.iter();
-        let mut command = std::process::Command::new(words.next().map_or("", String::as_str));
-        command.args(words).env_clear().envs(environment.variables()).process_group(0);
-        Self { command, environment, input: &[], timeout: None }
+        let program = words.next().cloned().unwrap_or_default();
+        let variables = environment.variables();
+        let file = variables.get(OsStr::new("PATH")).and_then(|path| find_program(&program, path));
+        let mut command = std::process::Command::new(file.unwrap_or_else(|| PathBuf::from(&program)));
+        command.arg0(&program).args(words).env_clear().envs(variables).process_group(0);
+        Self { command, program, environment, input: &[], timeout: None }
     }
 
     /// Adds an argument.
@@ -193,7 +202,7 @@ impl<'a> Command<'a> {
             Some(limit) => timeout(limit, work).await.unwrap_or(Err(CommandFailure::TimedOut(limit))),
             None => work.await,
         };
-        result.map_err(|cause| CommandError { program: self.program(), cause })
+        result.map_err(|cause| CommandError { program: self.program, cause })
     }
 
     async fn run_to_end(&mut self, purpose: Purpose) -> Result<Vec<u8>, CommandFailure> {
@@ -248,16 +257,12 @@ impl<'a> Command<'a> {
         lines.reverse();
         lines.join(" | ")
     }
-
-    fn program(&self) -> String {
-        self.command.get_program().to_string_lossy().into_owned()
-    }
 }
 
 impl fmt::Debug for Command<'_> {
     /// Hides the arguments, because they can be secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Command").field("program", &self.program()).finish_non_exhaustive()
+        f.debug_struct("Command").field("program", &self.program).finish_non_exhaustive()
     }
 }
 
@@ -265,6 +270,16 @@ impl fmt::Debug for Command<'_> {
 enum Purpose {
     Effect,
     Output { bytes_max: usize },
+}
+
+/// Returns the file of a program in the directories of `path`. With a file, the standard library uses `posix_spawn`.
+/// With only a name, it uses `fork`, which takes longer the more memory the daemon has.
+fn find_program(name: &str, path: &OsStr) -> Option<PathBuf> {
+    if name.contains('/') {
+        return None;
+    }
+    let mut files = env::split_paths(path).map(|directory| directory.join(name));
+    files.find(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok())
 }
 
 /// Writes the standard input of a command.

@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, fs, path::Path, thread};
+use std::{collections::BTreeMap, fs, os::unix::fs::symlink, path::Path, thread};
 
 use rustix::process::kill_process;
 use tokio::time::{Instant, sleep};
@@ -49,6 +49,22 @@ fn a_failure_does_not_show_the_environment() {
     let words = ["sh", "-c", "echo \"wrong token $TOKEN\" >&2; exit 1"].map(str::to_owned);
     let error = block_on(Command::new(&words, environment).run()).unwrap_err();
     assert_eq!(error.to_string(), "\"sh\" failed with exit status: 1: wrong token ***");
+}
+
+#[test]
+fn runs_the_first_executable_file_in_the_path_of_the_command() {
+    let directories = [(); 4].map(|()| tempfile::tempdir().unwrap());
+    let [directory, not_executable, first, second] =
+        directories.each_ref().map(|parent| parent.path().join("tool"));
+    fs::create_dir(directory).unwrap();
+    fs::write(not_executable, "").unwrap();
+    symlink("/bin/sh", first).unwrap();
+    symlink("/bin/false", second).unwrap();
+    let path = env::join_paths(directories.iter().map(tempfile::TempDir::path)).unwrap();
+    let env = [("PATH".to_owned(), path.into_string().unwrap())].into();
+    let words = ["tool", "-c", "echo $0"].map(str::to_owned);
+    let command = Command::new(&words, Environment { env: &env, pass_env: &[] });
+    assert_eq!(block_on(command.output(100)).unwrap(), b"tool\n");
 }
 
 #[test]
