@@ -8,6 +8,8 @@ use crate::name::{NameError, NodeName};
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of attributes and addresses of one node.
 pub const NODE_ENTRIES_MAX: usize = 128;
+/// Space for the entries that are added to a node in one step, so that the buffer rarely grows.
+const ADDED_BYTES_TYPICAL: usize = 256;
 
 const ADDRESS: &str = ".address";
 const INCARNATION: &str = ".incarnation";
@@ -164,12 +166,17 @@ impl Node {
         self.with_entries(attributes.into_iter().map(|(key, value)| (unreserved(key), value)))
     }
 
+    fn has_entry(&self, wanted: &str) -> bool {
+        Entries::of(&self.entries).flatten().any(|(key, _)| key == wanted.as_bytes())
+    }
+
     fn with_entry(self, key: &str, value: &str) -> Self {
         self.with_entries([(Cow::Borrowed(key), value)])
     }
 
     fn with_entries<'a>(mut self, added: impl IntoIterator<Item = (Cow<'a, str>, &'a str)>) -> Self {
-        let mut entries = self.entries.to_vec();
+        let mut entries = Vec::with_capacity(self.entries.len() + ADDED_BYTES_TYPICAL);
+        entries.extend_from_slice(&self.entries);
         for (key, value) in added {
             push_text(&mut entries, &key);
             push_text(&mut entries, value);
@@ -210,13 +217,13 @@ impl Node {
     /// Whether the source reports that the node is leaving.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.entries().any(|(key, _)| key == LEAVING)
+        self.has_entry(LEAVING)
     }
 
     /// Whether the source reports the node as ready, which is the default.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        !self.entries().any(|(key, _)| key == NOT_READY)
+        !self.has_entry(NOT_READY)
     }
 
     /// Returns the encoded entries, without the name. [`Node`] describes the format.

@@ -1,6 +1,6 @@
 //! Node names in the forms of libcluster.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::sync::Arc;
 
 use cluster_sdk::{NameError, NodeName};
 
@@ -32,17 +32,15 @@ impl Naming {
     pub(crate) fn name(&self, endpoint: &Endpoint) -> Result<NodeName, NamingError> {
         let Self { basename, service, domain, .. } = self;
         let (address, namespace) = (endpoint.address.as_str(), &endpoint.namespace);
-        let mut name = format!("{basename}@");
-        let written = match (self.mode, &endpoint.hostname) {
-            (Mode::Ip, _) => write!(name, "{address}"),
+        let name = match (self.mode, &endpoint.hostname) {
+            (Mode::Ip, _) => [basename, "@", address].concat(),
             (Mode::Dns, _) => {
                 let dashed = address.replace(['.', ':'], "-");
-                write!(name, "{dashed}.{namespace}.pod.{domain}")
+                format!("{basename}@{dashed}.{namespace}.pod.{domain}")
             }
-            (Mode::Hostname, Some(host)) => write!(name, "{host}.{service}.{namespace}.svc.{domain}"),
+            (Mode::Hostname, Some(host)) => format!("{basename}@{host}.{service}.{namespace}.svc.{domain}"),
             (Mode::Hostname, None) => return Err(NamingError::NoHostname),
         };
-        written.unwrap_or_default();
         Ok(NodeName::try_new(&name)?)
     }
 }

@@ -42,6 +42,8 @@ pub(crate) struct PodTable {
     pods: HashMap<PodKey, PodEntry>,
     /// Pods of each node name. There are two while an address moves from one pod to the next.
     names: BTreeMap<NodeName, Vec<PodKey>>,
+    /// Pods whose node name is invalid, or differs from the name of the local node in them.
+    misnamed: BTreeSet<PodKey>,
     /// Number of slices of the preferred IP family, per Service.
     preferred: HashMap<ServiceKey, usize>,
 }
@@ -89,6 +91,7 @@ impl PodTable {
             objects: HashMap::new(),
             pods: HashMap::new(),
             names: BTreeMap::new(),
+            misnamed: BTreeSet::new(),
             preferred: HashMap::new(),
         }
     }
@@ -171,7 +174,7 @@ impl PodTable {
 
     /// Returns a note about pods that cannot be used, with a suggested fix.
     pub(crate) fn note(&self) -> Option<Reason> {
-        let states = || self.pods.values().map(|entry| &entry.state);
+        let states = || self.misnamed.iter().filter_map(|pod| Some(&self.pods.get(pod)?.state));
         if let Some(PodState::OwnPod(name)) = states().find(|state| matches!(state, PodState::OwnPod(_))) {
             let own = self.policy.own.node.as_ref().map_or("", NodeName::as_str);
             let message = format!("the local node is named {own}, but other nodes connect to {name}");
@@ -265,18 +268,18 @@ impl PodTable {
     /// Updates the state of pods. Returns how the nodes differ from before.
     fn update_pods(&mut self, affected: Vec<PodKey>) -> NodeChanges {
         let changed_pods = self.changed_pods(affected);
-        let mut before: BTreeMap<NodeName, Option<Node>> = BTreeMap::new();
+        let mut names = Vec::new();
         let mut missing = BTreeSet::new();
         for (pod, state) in &changed_pods {
             let old = self.pods.get(pod).map(|entry| &entry.state);
             let old_name = old.and_then(PodState::name);
-            for name in state.name().into_iter().chain(old_name) {
-                before.entry(name.clone()).or_insert_with(|| self.node(name).cloned());
-            }
+            names.extend(state.name().into_iter().chain(old_name));
             if !old.is_some_and(|old| old.has_left(state)) {
                 missing.extend(old_name.cloned());
             }
         }
+        let before: BTreeMap<NodeName, Option<Node>> =
+            names.into_iter().map(|name| (name.clone(), self.node(name).cloned())).collect();
         for (pod, state) in changed_pods {
             self.replace(&pod, state);
         }
@@ -308,6 +311,11 @@ impl PodTable {
         let Some(entry) = self.pods.get_mut(pod) else {
             return;
         };
+        if matches!(state, PodState::NamingError(_) | PodState::OwnPod(_)) {
+            self.misnamed.insert(pod.clone());
+        } else {
+            self.misnamed.remove(pod);
+        }
         let new_name = state.name().cloned();
         let old = std::mem::replace(&mut entry.state, state);
         if entry.observations.is_empty() {
@@ -341,7 +349,9 @@ impl PodTable {
             PodState::Node(node) => Some(node),
             PodState::Excluded | PodState::Unlisted | PodState::NamingError(_) | PodState::OwnPod(_) => None,
         });
-        nodes.min_by_key(|node| (node.is_leaving(), !node.is_ready(), node.entry_bytes()))
+        // Unlike `min_by_key`, this computes no rank if the name has only one pod.
+        let rank = |node: &Node| (node.is_leaving(), !node.is_ready());
+        nodes.min_by(|a, b| (rank(a), a.entry_bytes()).cmp(&(rank(b), b.entry_bytes())))
     }
 
     /// Computes the state of a pod from all observations. The objects of different Services are updated one after
@@ -352,15 +362,16 @@ impl PodTable {
         let is_relevant = |(key, observation): &&(Arc<ObjectKey>, Observation)| {
             is_preferred(observation) || !(any_preferred || self.is_of_ignored_family(key))
         };
-        let relevant: Vec<&Observation> =
-            entry.observations.iter().filter(is_relevant).map(|(_, observation)| observation).collect();
-        if relevant.is_empty() {
+        let relevant = || entry.observations.iter().filter(is_relevant).map(|(_, observation)| observation);
+        if relevant().next().is_none() {
             return PodState::Unlisted;
         }
-        let conditions: Option<Vec<Condition>> =
-            relevant.iter().map(|observation| observation.condition).collect();
-        let Some(conditions) = conditions else { return PodState::Excluded };
-        let any = |is_so: fn(&Condition) -> bool| conditions.iter().any(is_so);
+        if relevant().any(|observation| observation.condition.is_none()) {
+            return PodState::Excluded;
+        }
+        let any = |is_so: fn(Condition) -> bool| {
+            relevant().filter_map(|observation| observation.condition).any(is_so)
+        };
         let condition = Condition {
             ready: any(|condition| condition.ready),
             serving: any(|condition| condition.serving),
@@ -370,7 +381,7 @@ impl PodTable {
             return PodState::Excluded;
         };
         let mut invalid = PodState::Unlisted;
-        for observation in relevant {
+        for observation in relevant() {
             match (&observation.node, status) {
                 (Ok(node), _) if observation.is_own && self.policy.own.has_other_name(node.name()) => {
                     return PodState::OwnPod(node.name().clone());

@@ -339,6 +339,19 @@ fn explains_why_there_are_no_nodes() {
     check(hostname, &nameless, "1 pods have no valid node name: no host name");
 }
 
+#[test]
+fn the_note_about_a_pod_without_a_name_ends_when_the_pod_has_a_name_or_is_removed() {
+    let mut table = table(json!({ "mode": "hostname", "kubernetes_service_name": "svc" }));
+    let named = json!({ "addresses": ["10.0.0.1"], "hostname": "a" });
+    let nameless = json!({ "addresses": ["10.0.0.2"] });
+    for fixed in [json!([named, { "addresses": ["10.0.0.2"], "hostname": "b" }]), json!([named])] {
+        table.handle_object(slice("s", "svc", "IPv4", &json!([named, nameless])));
+        assert!(table.note().is_some());
+        table.handle_object(slice("s", "svc", "IPv4", &fixed));
+        assert_eq!((table.note(), table.misnamed.len()), (None, 0));
+    }
+}
+
 /// Change of the objects of a few Services.
 #[derive(Debug, Clone)]
 enum Step {
