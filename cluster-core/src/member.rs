@@ -246,12 +246,6 @@ macro_rules! names {
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }
-
-            /// Returns the value with this name.
-            #[must_use]
-            pub fn of_word(name: &str) -> Option<Self> {
-                match name { $($name => Some(Self::$variant),)+ _ => None }
-            }
         }
 
         impl fmt::Display for $type {
