@@ -381,6 +381,9 @@ fn state_home(scratch: &Path) -> PathBuf {
 pub(crate) fn cluster_host(arguments: &[&str]) -> Output {
     let mut command = Command::new("timeout");
     command.args(["--signal=KILL", "60", env!("CARGO_BIN_EXE_cluster-host")]).args(arguments);
+    // In the user's own state directory, daemons of different tests would lock each other out.
+    let state = tempfile::tempdir().unwrap();
+    command.env("XDG_STATE_HOME", state.path());
     command.env_remove("CLUSTER_HOST_API").env("NO_COLOR", "1").stdin(Stdio::null()).output().unwrap()
 }
 

@@ -53,6 +53,7 @@ defmodule TestNode do
       })
 
     pid = List.to_integer(:peer.call(peer, :os, :getpid, []))
+    ExUnit.Callbacks.on_exit(fn -> File.rm(log) end)
     ExUnit.Callbacks.on_exit(fn -> kill([pid]) end)
     %{name: String.to_atom(name), peer: peer, pid: pid, log: log}
   end
