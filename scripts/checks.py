@@ -43,7 +43,6 @@ class Outcome:
 
     passed: int = 0
     failures: dict[str, str] = field(default_factory=dict)
-    unstable: list[str] = field(default_factory=list)
 
 
 @dataclass
@@ -81,23 +80,7 @@ class Binary:
         threads = [] if mark == "faults" else ["--test-threads=1"]
         options = ["--ignored", *threads, "--exact", *tests] if tests else []
         repeat = f"{RANDOM_OPTIONS} {CARGO} test {self.selector} -- {'--ignored ' if tests else ''}--exact"
-        outcome = run(self.name, [self.path, *options], repeat, self.directory, self.environment())
-        if "REPEAT_FAILED" in os.environ:
-            self.repeat_failed(outcome, options[:1], repeat)
-        return outcome
-
-    def repeat_failed(self, outcome: Outcome, options: list[str], repeat: str) -> None:
-        """Runs each failed test once more, alone. A test that passes then is reported, but does not fail the set."""
-        for failure in list(outcome.failures):
-            test = failure.removeprefix(f"{self.name}: ")
-            if test == failure:
-                continue
-            command = [self.path, *options, "--exact", test]
-            again = run(f"{self.name} {test}", command, repeat, self.directory, self.environment())
-            if again.passed == 1 and not again.failures:
-                outcome.unstable.append(failure)
-                del outcome.failures[failure]
-                outcome.passed += 1
+        return run(self.name, [self.path, *options], repeat, self.directory, self.environment())
 
 
 def run(name: str, command: list[str], repeat: str, directory: Path, environment: dict[str, str]) -> Outcome:
@@ -178,9 +161,6 @@ def main() -> int:
         print(f"\n==== {name}", *text.splitlines()[-SHOWN_LINES_MAX:], sep="\n")
     if failures:
         print(f"\nComplete outputs are in {OUTPUTS}. Failed:", *failures, sep="\n  ")
-    unstable = [name for outcome in outcomes for name in outcome.unstable]
-    if unstable:
-        print("\nFIX THESE: they failed, and passed only when they ran alone:", *unstable, sep="\n  ")
     print(f"\n{sum(outcome.passed for outcome in outcomes)} passed, {len(failures)} failed")
     return 1 if failures else 0
 
