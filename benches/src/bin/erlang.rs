@@ -27,7 +27,7 @@ use serde_json::Value;
 
 /// Number of clusters that each program forms.
 const FORMATIONS: usize = 11;
-/// Members that are killed.
+/// Number of kills. They take two minutes, because a member is `up` only after 10 s if its last connection was short.
 const KILLS: usize = 25;
 /// Size and number of TCP round trips.
 const ROUND_TRIP_BYTES: usize = 128;
