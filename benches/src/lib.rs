@@ -1,8 +1,8 @@
 //! Tools for benchmarks that compare `cluster-host` with another program.
 //!
 //! Both are measured alternately in several rounds, so that other load on the machine affects both. The median of the
-//! rounds is the result. Each benchmark is a binary: `cargo run --release -p benches --bin fanout`. Its exit code is 1
-//! if a goal is missed.
+//! rounds is the result. Each benchmark is a binary: `cargo run --profile bench -p benches --bin fanout`. Its exit code
+//! is 1 if a goal is missed.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 
