@@ -11,7 +11,7 @@ async fn connection_errors_have_a_cause_and_a_fix() {
     let scratch = tempfile::tempdir().unwrap();
     let directory = scratch.path().to_str().unwrap();
     drop(UnixListener::bind(scratch.path().join("dead.sock")).unwrap());
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = format!("127.0.0.1:{}", test_support::free_port());
     let mut errors = Vec::new();
     for address in ["unix:none.sock", &format!("unix:{directory}/dead.sock"), &format!("http://{closed}")] {
         let error = Client::new(address.parse().unwrap()).members().await.unwrap_err();
@@ -19,7 +19,7 @@ async fn connection_errors_have_a_cause_and_a_fix() {
         errors.push([error.message, error.cause.unwrap(), error.help.unwrap()].join("\n  "));
     }
     let errors = errors.join("\n") + "\n";
-    let errors = errors.replace(directory, "DIR").replace(&closed.to_string(), "127.0.0.1:PORT");
+    let errors = errors.replace(directory, "DIR").replace(&closed, "127.0.0.1:PORT");
     expect![[r#"
         cannot reach cluster-host at unix:none.sock
           the socket does not exist

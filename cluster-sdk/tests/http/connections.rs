@@ -2,7 +2,6 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::TcpListener,
     time::Duration,
 };
 
@@ -44,7 +43,7 @@ async fn server_may_close_the_connection_after_each_response() {
 
 #[tokio::test]
 async fn incomplete_responses_are_temporary_errors() {
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = format!("127.0.0.1:{}", test_support::free_port());
     let silent = Server::raw(|mut stream| stream.read_to_end(&mut Vec::new()).map(|_| ()));
     let slow = Server::raw(|mut stream| {
         answer(&mut stream, b"HTTP/1.1 200 OK\r\ncontent-length: 1000000\r\n\r\n")?;

@@ -204,8 +204,7 @@ mod tests {
     async fn no_other_interface_is_used() {
         let (receiver, port) = receiver();
         let config = Config {
-            port: NonZeroU16::new(UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port())
-                .unwrap(),
+            port: NonZeroU16::new(test_support::free_port()).unwrap(),
             multicast_if: Some(Ipv4Addr::new(192, 0, 2, 1)),
             unicast: vec![format!("127.0.0.1:{port}").parse().unwrap()],
             ..Config::default()
@@ -225,8 +224,7 @@ mod tests {
     async fn thousands_of_unicast_addresses_receive_each_datagram() {
         let (receiver, port) = receiver();
         let config = Config {
-            port: NonZeroU16::new(UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port())
-                .unwrap(),
+            port: NonZeroU16::new(test_support::free_port()).unwrap(),
             multicast_if: Some(Ipv4Addr::LOCALHOST),
             unicast: vec!["10.0.0.1".parse().unwrap()],
             ..Config::default()

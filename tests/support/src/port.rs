@@ -1,7 +1,8 @@
 //! Ports for the servers of tests.
 
 use std::{
-    net::{Ipv4Addr, TcpListener, UdpSocket},
+    collections::HashSet,
+    fs,
     os::{
         linux::net::SocketAddrExt as _,
         unix::net::{SocketAddr, UnixDatagram},
@@ -32,6 +33,7 @@ static PORTS: Mutex<Ports> = Mutex::new(Ports { next: 0, end: 0, reservations: V
 ///
 /// If all ports are taken.
 pub fn free_port() -> u16 {
+    let used = used_ports();
     let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         if ports.next == ports.end {
@@ -42,11 +44,24 @@ pub fn free_port() -> u16 {
         }
         let port = ports.next;
         ports.next += 1;
-        let address = (Ipv4Addr::LOCALHOST, port);
-        if UdpSocket::bind(address).is_ok() && TcpListener::bind(address).is_ok() {
+        if !used.contains(&port) {
             return port;
         }
     }
+}
+
+/// Returns the ports of all sockets in the network namespace of this thread.
+///
+/// Binding and closing a socket is not a safe check. If another test starts a process at that moment, the process keeps
+/// a copy of the socket open until it executes its program.
+fn used_ports() -> HashSet<u16> {
+    // Without IPv6, two of the files do not exist.
+    let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();
+    let local_port = |line: &str| {
+        let (_address, port) = line.split_whitespace().nth(1)?.split_once(':')?;
+        u16::from_str_radix(port, 16).ok()
+    };
+    ["tcp", "tcp6", "udp", "udp6"].map(read).concat().lines().filter_map(local_port).collect()
 }
 
 /// Reserves a block of ports, so that other test processes do not use it. The reservation is an abstract socket: it
@@ -65,7 +80,10 @@ fn reserve() -> (u16, UnixDatagram) {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashSet, thread};
+    use std::{
+        net::{Ipv4Addr, TcpListener},
+        thread,
+    };
 
     use super::*;
 

@@ -10,6 +10,7 @@ use cluster_sdk::{
 };
 use serde_json::json;
 use socket2::SockFilter;
+use test_support::free_port;
 
 use super::*;
 
@@ -87,7 +88,7 @@ fn connects_again_after_a_reset() {
 
 #[test]
 fn a_refused_connection_is_reported_with_its_address() {
-    let port = Service::start().port();
+    let port = free_port();
     let outcome = connect(&host(port), &node("app@127.0.0.1"));
     let expected = format!("127.0.0.1:{port}: Connection refused (os error 111)");
     assert_eq!(outcome, OperationOutcome::Unreachable(expected.into()));
@@ -95,10 +96,10 @@ fn a_refused_connection_is_reported_with_its_address() {
 
 #[test]
 fn tries_each_address_and_prefers_its_port() {
-    let (service, closed) = (Service::start(), Service::start().port());
+    let (service, closed) = (Service::start(), free_port());
     let host = host(closed);
     let address = format!("127.0.0.1:{}", service.port());
-    let app = node("app@192.0.2.1").address("127.0.0.1").address(&address);
+    let app = node("app@127.0.0.2").address("127.0.0.1").address(&address);
     assert_eq!(connect(&host, &app), OperationOutcome::Done);
     let _open = service.accept();
 }
