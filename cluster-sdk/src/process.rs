@@ -18,6 +18,7 @@ use std::{
 
 use rustix::{
     fs::{Access, access},
+    io::Errno,
     process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid},
 };
 use tokio::{
@@ -112,7 +113,10 @@ impl CommandError {
     /// Returns how to fix the problem, if there is a suggestion.
     #[must_use]
     pub fn help(&self) -> Option<&'static str> {
-        match self.cause {
+        match &self.cause {
+            CommandFailure::Start(error) if Errno::from_io_error(error) == Some(Errno::NOEXEC) => Some(
+                "begin a script with a line such as `#!/bin/sh`, or use a program that was built for this machine",
+            ),
             CommandFailure::Start(_) => Some("check that the program is installed, executable and in PATH"),
             CommandFailure::TimedOut(_) => Some("increase `timeout`, or check what the command waits for"),
             CommandFailure::TooMuchOutput(_) => {
@@ -140,6 +144,7 @@ fn failure_output(output: &str) -> String {
 
 impl<'a> Command<'a> {
     /// Creates a command from a program with its first arguments, and an environment. It does not use a shell.
+    /// The `PATH` of this environment is searched for the program.
     #[must_use]
     pub fn new(words: &[String], environment: Environment<'a>) -> Self {
         let mut words = words.iter();

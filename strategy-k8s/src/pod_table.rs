@@ -42,7 +42,7 @@ pub(crate) struct PodTable {
     pods: HashMap<PodKey, PodEntry>,
     /// Pods of each node name. There are two while an address moves from one pod to the next.
     names: BTreeMap<NodeName, Vec<PodKey>>,
-    /// Pods whose node name is invalid, or differs from the name of the local node in them.
+    /// Pods in the state [`PodState::NamingError`] or [`PodState::OwnPod`]. [`Self::note`] needs them after each change.
     misnamed: BTreeSet<PodKey>,
     /// Number of slices of the preferred IP family, per Service.
     preferred: HashMap<ServiceKey, usize>,

@@ -68,6 +68,16 @@ fn runs_the_first_executable_file_in_the_path_of_the_command() {
 }
 
 #[test]
+fn the_error_of_a_script_without_an_interpreter_suggests_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("tool").display().to_string();
+    // A shell writes the file. Otherwise a process of another test could inherit the open file, and keep it busy.
+    block_on(script(r#"echo true > "$1"; chmod +x "$1""#).arg(&file).run()).unwrap();
+    let error = block_on(Command::new(&[file], ENVIRONMENT).run()).unwrap_err();
+    assert!(error.help().unwrap().contains("#!/bin/sh"), "{error}");
+}
+
+#[test]
 fn a_missing_program_cannot_be_started() {
     let error = block_on(Command::new(&["/does/not/exist".to_owned()], ENVIRONMENT).run()).unwrap_err();
     assert!(matches!(error.cause, CommandFailure::Start(error) if error.kind() == io::ErrorKind::NotFound));

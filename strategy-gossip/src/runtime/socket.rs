@@ -149,8 +149,7 @@ mod tests {
     use super::*;
 
     fn free_port() -> std::num::NonZeroU16 {
-        let socket = StdUdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.local_addr().unwrap().port().try_into().unwrap()
+        test_support::free_port().try_into().unwrap()
     }
 
     fn loopback() -> Config {

@@ -226,7 +226,7 @@ mod tests {
         let config = Config {
             port: NonZeroU16::new(test_support::free_port()).unwrap(),
             multicast_if: Some(Ipv4Addr::LOCALHOST),
-            unicast: vec!["10.0.0.1".parse().unwrap()],
+            unicast: vec!["127.0.0.1".parse().unwrap()],
             ..Config::default()
         };
         let (now, mut health) = (crate::runtime::now().instant, Health::default());

@@ -340,7 +340,7 @@ fn explains_why_there_are_no_nodes() {
 }
 
 #[test]
-fn the_note_about_a_pod_without_a_name_ends_when_the_pod_has_a_name_or_is_removed() {
+fn clears_the_note_when_a_nameless_pod_gets_a_name_or_is_removed() {
     let mut table = table(json!({ "mode": "hostname", "kubernetes_service_name": "svc" }));
     let named = json!({ "addresses": ["10.0.0.1"], "hostname": "a" });
     let nameless = json!({ "addresses": ["10.0.0.2"] });

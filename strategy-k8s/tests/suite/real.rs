@@ -10,13 +10,14 @@ use std::{
     cell::RefCell,
     fs,
     io::{Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     process::Command,
     time::Duration,
 };
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::free_port;
 
 pub(crate) use self::binaries::Binaries;
 use self::{
@@ -110,11 +111,6 @@ impl Server for Real {
 
 fn run(binaries: &Binaries, layout: &Layout) -> Process {
     Process::start("kube-apiserver", &binaries.api_server, &layout.api_server(), &layout.directory)
-}
-
-/// Returns a free port. If another program takes it before the server starts, the server ends with an error.
-fn free_port() -> u16 {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port()
 }
 
 /// Sends JSON over plain HTTP, and returns the JSON of the response.
