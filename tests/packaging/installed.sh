@@ -107,7 +107,7 @@ wait_until "the plugin cannot read the file" has_member closed@h
 with '{ process = { read = ["/var/lib/cluster-host"] } }'
 systemctl reload cluster-host
 wait_until "the plugin can read the file with the option read" has_member open@h
-is_warned() { journalctl --unit cluster-host --no-pager | grep --quiet 'has no Landlock, or its calls are forbidden'; }
+is_warned() { journalctl --unit cluster-host --no-pager | grep --quiet 'Landlock is not available'; }
 if is_warned; then fail "the log has a warning about Landlock, although it works"; fi
 forbidden=/etc/systemd/system/cluster-host.service.d/forbidden.conf
 mkdir -p "${forbidden%/*}"
