@@ -7,13 +7,14 @@ use std::{
     convert::Infallible,
     io::Write as _,
     sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use axum::body::{Body, Bytes};
 use cluster_client::{EventMessage, Resync};
 use cluster_core::{Batch, Cursor, Delivery, Epoch, Event, EventLog, Snapshot, Start, Subscription};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{
@@ -96,35 +97,35 @@ impl EventStream {
         self
     }
 
-    pub(super) fn into_body(self) -> Body {
-        Body::from_stream(stream::unfold(self, async |mut stream| {
-            let chunk = stream.next_chunk().await?;
-            Some((Ok::<_, Infallible>(chunk), stream))
-        }))
+    pub(super) fn into_body(mut self) -> Body {
+        Body::from_stream(stream::poll_fn(move |cx| self.poll_chunk(cx)).map(Ok::<_, Infallible>))
     }
 
-    /// Waits for the next chunk; `None` at the end of the stream.
-    async fn next_chunk(&mut self) -> Option<Bytes> {
-        if let Some(begin) = self.begin.take() {
-            begin.await;
+    /// Polls for the next chunk; `None` at the end of the stream.
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        if let Some(begin) = &mut self.begin {
+            ready!(begin.as_mut().poll(cx));
+            self.begin = None;
         }
         loop {
             if let Some((chunk, revision)) = self.unsent.next_chunk(&self.encoder) {
                 self.subscriber.sent(revision);
-                return Some(chunk);
+                return Poll::Ready(Some(chunk));
             }
             let delivery = match &mut self.end {
-                End::At(end) if self.subscription.cursor() == *end => return None,
+                End::At(end) if self.subscription.cursor() == *end => None,
                 End::At(_) => self.subscription.try_next(),
-                End::Shutdown { shutdown, keep_alive } => tokio::select! {
-                    biased;
-                    _stopped = shutdown.changed() => return None,
-                    delivery = self.subscription.next() => delivery,
-                    _tick = keep_alive.tick() => return Some(Bytes::from_static(KEEP_ALIVE)),
+                // `Connection::serve` waits for the shutdown, and then polls this stream. A second waker would have
+                // to be registered again for every event and client.
+                End::Shutdown { shutdown, .. } if shutdown.has_changed().is_err() => None,
+                End::Shutdown { keep_alive, .. } => match self.subscription.poll_next(cx) {
+                    Poll::Ready(delivery) => delivery,
+                    Poll::Pending => return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into())),
                 },
             };
+            let Some(delivery) = delivery else { return Poll::Ready(None) };
             let revision_max = if let End::At(end) = self.end { end.revision } else { u64::MAX };
-            self.unsent = Unsent::new(delivery?, self.subscription.cursor(), revision_max);
+            self.unsent = Unsent::new(delivery, self.subscription.cursor(), revision_max);
         }
     }
 }

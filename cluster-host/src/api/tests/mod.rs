@@ -553,7 +553,8 @@ async fn stream_without_events_sends_comments() {
 
 #[tokio::test]
 async fn stop_ends_all_connections_and_removes_the_socket() {
-    let server = Server::start(fake(), Limits::default());
+    // The connections must end before the server closes them by force.
+    let server = Server::start(fake(), Limits { drain_max: DEADLINE * 2, ..Limits::default() });
     let path = match &server.address {
         ListenAddress::Unix(path) => path.clone(),
         ListenAddress::Tcp(_) => panic!("a Unix socket"),
@@ -562,7 +563,7 @@ async fn stop_ends_all_connections_and_removes_the_socket() {
     assert_eq!(next(&mut stream).await.kind, "resync");
     let idle = connected(&server, "").await;
     let stopped = client(&server);
-    server.stop().await;
+    tokio::time::timeout(DEADLINE, server.stop()).await.unwrap();
     assert_eq!(rest(&mut stream).await, []);
     assert_eq!(read_all(idle).await, "");
     assert!(!path.exists());
