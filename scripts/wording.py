@@ -19,6 +19,7 @@ BANNED = {
     r"(?<!:)nobody(?![\"`\\])|somebody|everybody|anybody|whoever|whom": "no node, another process, any client",
     r"(?-i:(?<![\w,] )Who (has|is|does|can|may|\w+s))": "a noun as the subject",
     r"says|said|tells|told|hears?|heard": "reports, prints, logs, receives",
+    r"asked": "requested, called",
     r"mend(s|ed)?|remed(y|ies)": "fix",
     r"anew": "again",
     r"for ever": "indefinitely",

@@ -13,7 +13,7 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{
-    server::{Asked, Reply, Server},
+    server::{ReceivedRequest, Reply, Server},
     slope, write_file,
 };
 
@@ -132,7 +132,7 @@ fn check_documents(host: &Host, documents: &[Value]) {
 #[test]
 fn commands_and_servers_receive_all_events() {
     let fixture = Fixture::new();
-    let server = Server::http(|_: &Asked| Reply::new(204, ""));
+    let server = Server::http(|_: &ReceivedRequest| Reply::new(204, ""));
     let post = format!("[[on_event]]\nname = 'post'\npost = {:?}\nevents = ['node_up']\n", server.url("/"));
     let host = fixture.start(&format!("{DOCUMENTS}{post}"));
     fixture.set_nodes(&["a@h", "b@h"]);
@@ -145,7 +145,7 @@ fn commands_and_servers_receive_all_events() {
     assert_eq!(documents[0]["data"]["revision"], 1);
     check_documents(&host, &documents);
     let posted: Vec<Value> =
-        server.asked().iter().map(|request| serde_json::from_str(&request.body).unwrap()).collect();
+        server.requests().iter().map(|request| serde_json::from_str(&request.body).unwrap()).collect();
     let subjects: Vec<&Value> = posted.iter().map(|document| &document["subject"]).collect();
     assert_eq!(subjects, ["a@h", "b@h"]);
     let (code, text, errors) = outcome(&host.cli("hooks"));
@@ -201,7 +201,7 @@ fn run_with_broken_hooks(rounds: usize) -> Vec<u64> {
     const NODES: usize = 200;
     let fixture = Fixture::new();
     let silent = Server::raw(|stream| std::io::copy(&mut &stream, &mut std::io::sink()).map(drop));
-    let server = Server::http(|_: &Asked| Reply::ok(""));
+    let server = Server::http(|_: &ReceivedRequest| Reply::ok(""));
     let hooks = format!(
         "[[on_event]]\nname = 'silent'\npost = {:?}\ntimeout = '10m'\n\
          [[on_event]]\nname = 'hangs'\ncommand = ['sleep', '1000']\ntimeout = '10m'\n\
@@ -218,7 +218,7 @@ fn run_with_broken_hooks(rounds: usize) -> Vec<u64> {
         fixture.set_nodes(&nodes);
         host.wait_up(&nodes);
         wait_done(&host, "fast");
-        assert_eq!(server.asked().len(), round + 1);
+        assert_eq!(server.requests().len(), round + 1);
         memory.push(host.memory_kib());
     }
     for name in ["silent", "hangs", "missing"] {
@@ -251,7 +251,9 @@ fn hooks_continue_after_a_restart() {
     let is_open = Arc::new(AtomicBool::new(false));
     let gate = Arc::clone(&is_open);
     let server = Server::http(
-        move |_: &Asked| if gate.load(Ordering::Relaxed) { Reply::ok("") } else { Reply::new(500, "") },
+        move |_: &ReceivedRequest| {
+            if gate.load(Ordering::Relaxed) { Reply::ok("") } else { Reply::new(500, "") }
+        },
     );
     let post = format!("[[on_event]]\nname = 'post'\npost = {:?}\n", server.url("/"));
     let mut host = fixture.start(&format!("{DOCUMENTS}{post}"));
@@ -259,15 +261,17 @@ fn hooks_continue_after_a_restart() {
     host.wait_up(&["a@h", "b@h"]);
     host.wait_for("a failure", || hook(&host, "post")["failed"].as_u64().filter(|failed| *failed > 0));
     assert_eq!(host.terminate().code(), Some(0));
-    let before = server.asked().len();
+    let before = server.requests().len();
     is_open.store(true, Ordering::Relaxed);
     host.restart();
     host.wait_up(&["a@h", "b@h"]);
     wait_done(&host, "post");
     wait_done(&host, "documents");
     check_documents(&host, &fixture.documents());
-    let posted: Vec<Value> =
-        server.asked()[before..].iter().map(|request| serde_json::from_str(&request.body).unwrap()).collect();
+    let posted: Vec<Value> = server.requests()[before..]
+        .iter()
+        .map(|request| serde_json::from_str(&request.body).unwrap())
+        .collect();
     check_documents(&host, &posted);
 }
 

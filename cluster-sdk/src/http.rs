@@ -113,7 +113,7 @@ pub use self::{
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// // A server on loopback that returns the request line.
-/// let server = Server::http(|asked| Reply::ok(asked.line.clone()));
+/// let server = Server::http(|request| Reply::ok(request.line.clone()));
 /// let mut options = HttpOptions::default();
 /// options.retries = 0;
 /// let http = HttpClient::new(options);
@@ -121,7 +121,7 @@ pub use self::{
 /// assert_eq!(response.text()?, "GET /v1/nodes?zone=eu");
 /// let response = http.post(server.url("/v1/nodes")).body_json(&["a@h"]).send().await?;
 /// assert_eq!(response.text()?, "POST /v1/nodes");
-/// assert_eq!(server.asked()[1].body, r#"["a@h"]"#);
+/// assert_eq!(server.requests()[1].body, r#"["a@h"]"#);
 /// # Ok(())
 /// # }
 /// ```

@@ -28,7 +28,7 @@ pub(super) enum DeliveryError {
 }
 
 impl DeliveryError {
-    /// Returns the time that the server asks to wait.
+    /// Returns the delay that the server requires before the next request.
     pub(super) fn retry_after(&self) -> Duration {
         match self {
             Self::Http(error) => error.retry_after().unwrap_or_default(),

@@ -24,7 +24,7 @@ pub const PAGES_MAX: usize = 1_000;
 /// # use test_support::server::{Reply, Server};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let server = Server::http(|asked| match asked.line.as_str() {
+/// let server = Server::http(|request| match request.line.as_str() {
 ///     "GET /nodes" => Reply::ok(r#"{ "nodes": ["a@h"], "next": "2" }"#),
 ///     "GET /nodes?page=2" => Reply::ok(r#"{ "nodes": ["b@h"], "next": null }"#),
 ///     _ => Reply::new(404, ""),
@@ -67,7 +67,7 @@ pub enum Pagination {
 /// # use test_support::server::{Reply, Server};
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let server = Server::http(|asked| match asked.line.as_str() {
+/// let server = Server::http(|request| match request.line.as_str() {
 ///     "GET /nodes" => Reply::ok("1").header("link", r#"</nodes?page=2>; rel="next""#),
 ///     _ => Reply::ok("2"),
 /// });

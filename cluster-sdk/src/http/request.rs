@@ -32,8 +32,8 @@ use crate::Secret;
 /// assert!(!format!("{request:?}").contains("hunter2"));
 /// let count: u32 = request.header("accept", "application/json").body("text/plain", "a@h").json().await?;
 /// assert_eq!(count, 17);
-/// let asked = &server.asked()[0];
-/// assert_eq!((asked.headers["authorization"].as_str(), asked.body.as_str()), ("Bearer hunter2", "a@h"));
+/// let request = &server.requests()[0];
+/// assert_eq!((request.headers["authorization"].as_str(), request.body.as_str()), ("Bearer hunter2", "a@h"));
 ///
 /// // An invalid request fails when it is sent.
 /// assert!(http.get("not a URL").send().await.is_err());
@@ -110,7 +110,7 @@ impl Request {
     /// # use test_support::server::{Reply, Server};
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let server = Server::http(|asked| match asked.headers.get("if-none-match") {
+    /// let server = Server::http(|request| match request.headers.get("if-none-match") {
     ///     None => Reply::ok("a@h").header("etag", r#""17""#),
     ///     Some(_) => Reply::new(304, ""),
     /// });

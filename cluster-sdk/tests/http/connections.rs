@@ -20,8 +20,8 @@ async fn connection_is_reused() {
         http.get(one.url("/")).send().await.unwrap();
     }
     http.get(other.url("/")).send().await.unwrap();
-    assert!(one.asked().iter().all(|asked| asked.connection == 1));
-    assert_eq!(other.asked()[0].connection, 1);
+    assert!(one.requests().iter().all(|request| request.connection == 1));
+    assert_eq!(other.requests()[0].connection, 1);
 }
 
 /// The server may announce that it closes the connection, or not.

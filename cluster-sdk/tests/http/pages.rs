@@ -4,20 +4,20 @@ use cluster_sdk::{
     http::Pagination,
     serde_json::{Value, json},
 };
-use test_support::server::{Asked, Reply, Server};
+use test_support::server::{ReceivedRequest, Reply, Server};
 
 use super::{check, client};
 
 /// Returns the number of the requested page. The list has three pages.
-fn page(asked: &Asked) -> usize {
-    let (_, page) = asked.line.rsplit_once("page=").unwrap_or(("", "1"));
+fn page(request: &ReceivedRequest) -> usize {
+    let (_, page) = request.line.rsplit_once("page=").unwrap_or(("", "1"));
     page.parse().unwrap()
 }
 
 /// Serves a list. `next` returns the body's reference to the next page, and a header.
 fn list(next: impl Fn(usize) -> (Value, Option<(&'static str, String)>) + Send + Sync + 'static) -> Server {
-    Server::http(move |asked| {
-        let number = page(asked);
+    Server::http(move |request| {
+        let number = page(request);
         let (body, header) = if number < 3 { next(number + 1) } else { (Value::Null, None) };
         let body = json!({ "items": [number], "meta": { "next": body } }).to_string();
         header.iter().fold(Reply::ok(body), |reply, (name, value)| reply.header(name, value))
@@ -44,15 +44,15 @@ async fn all_paginations_return_the_complete_list() {
     ] {
         let request = client(json!({ "bearer": "hunter2" })).get(server.url("/l?a=b"));
         assert_eq!(request.list::<usize>("/items", next.clone()).await.unwrap(), [1, 2, 3], "{next:?}");
-        let lines: Vec<_> = server.asked().into_iter().map(|asked| asked.line).collect();
+        let lines: Vec<_> = server.requests().into_iter().map(|request| request.line).collect();
         assert_eq!(lines, ["GET /l?a=b", "GET /l?a=b&page=2", "GET /l?a=b&page=3"]);
-        assert!(server.asked().iter().all(|asked| asked.headers["authorization"] == "Bearer hunter2"));
+        assert!(server.requests().iter().all(|request| request.headers["authorization"] == "Bearer hunter2"));
     }
 }
 
 #[tokio::test]
 async fn failed_page_ends_the_list() {
-    let server = Server::http(|asked| match page(asked) {
+    let server = Server::http(|request| match page(request) {
         1 => Reply::ok(r#"{ "items": [1], "meta": { "next": 2 } }"#),
         _ => Reply::new(500, ""),
     });
@@ -71,12 +71,12 @@ async fn failed_page_ends_the_list() {
 async fn invalid_next_pages_are_errors() {
     let other = Server::http(|_| Reply::ok("[]"));
     let elsewhere = other.url("/?page=2");
-    let server = Server::http(move |asked| {
-        let next = match asked.line.as_str() {
+    let server = Server::http(move |request| {
+        let next = match request.line.as_str() {
             "GET /away" => json!(elsewhere),
             "GET /self" => json!("/self"),
             "GET /list" => json!([1]),
-            line => json!(format!("/on?page={}", line.len() + page(asked))),
+            line => json!(format!("/on?page={}", line.len() + page(request))),
         };
         Reply::ok(json!({ "items": [], "next": next }).to_string())
     });
@@ -91,5 +91,5 @@ async fn invalid_next_pages_are_errors() {
         let err = request.list::<usize>("/items", Pagination::Url("/next".to_owned())).await.unwrap_err();
         check(&err, message, help);
     }
-    assert_eq!(other.asked(), []);
+    assert_eq!(other.requests(), []);
 }

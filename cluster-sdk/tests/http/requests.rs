@@ -13,7 +13,7 @@ use super::{check, client};
 /// A secret in a file is read again for each request.
 #[tokio::test]
 async fn request_contains_query_headers_and_secrets() {
-    let server = Server::http(|asked| Reply::ok(json!({ "line": asked.line }).to_string()));
+    let server = Server::http(|request| Reply::ok(json!({ "line": request.line }).to_string()));
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     fs::write(&file, "first\n").unwrap();
@@ -24,18 +24,18 @@ async fn request_contains_query_headers_and_secrets() {
     fs::write(&file, "second\n").unwrap();
     get().bearer(&Secret::inline("special")).send().await.unwrap();
     http.post(server.url("/v1")).body_json(&json!({ "a": 1 })).send().await.unwrap();
-    let [first, second, third] = &server.asked()[..] else { panic!("three requests") };
-    for (asked, token, authorization) in [
+    let [first, second, third] = &server.requests()[..] else { panic!("three requests") };
+    for (request, token, authorization) in [
         (first, "first", "Bearer general"),
         (second, "second", "Bearer special"),
         (third, "second", "Bearer general"),
     ] {
         assert_eq!(
-            (asked.headers["x-token"].as_str(), asked.headers["authorization"].as_str()),
+            (request.headers["x-token"].as_str(), request.headers["authorization"].as_str()),
             (token, authorization)
         );
-        assert_eq!(format!("http://{}", asked.headers["host"]), server.url(""));
-        assert!(!asked.headers.contains_key("accept-encoding"));
+        assert_eq!(format!("http://{}", request.headers["host"]), server.url(""));
+        assert!(!request.headers.contains_key("accept-encoding"));
     }
     assert_eq!((first.headers["x-more"].as_str(), third.headers.contains_key("x-more")), ("1", false));
     assert_eq!((third.line.as_str(), third.body.as_str()), ("POST /v1", r#"{"a":1}"#));
@@ -45,13 +45,13 @@ async fn request_contains_query_headers_and_secrets() {
 /// Even if the server repeats the secret.
 #[tokio::test]
 async fn errors_contain_no_secret() {
-    let server = Server::http(|asked| {
-        let token = asked.headers.get("authorization").cloned().unwrap_or_default();
+    let server = Server::http(|request| {
+        let token = request.headers.get("authorization").cloned().unwrap_or_default();
         Reply::new(403, json!({ "message": format!("{token} may not") }).to_string())
     });
     let http = client(json!({ "bearer": "hunter2" }));
     let err = http.get(server.url("/v1?key=hunter3")).send().await.unwrap_err();
-    assert!(err.is_denied() && !err.is_temporary() && server.asked().len() == 1);
+    assert!(err.is_denied() && !err.is_temporary() && server.requests().len() == 1);
     check(
         &err,
         &format!("GET {}: 403 Forbidden: {{\"message\":\"Bearer *** may not\"}}", server.url("/v1?…")),
@@ -72,12 +72,12 @@ async fn invalid_request_is_not_sent() {
     check(&err, &format!("GET {url}: header x-token: secret in the config is empty"), "");
     let err = http.get(&url).header("x-token", "a\nb").send().await.unwrap_err();
     check(&err, &format!("GET {url}: header x-token: the value in the config contains a character"), "");
-    assert_eq!(server.asked(), []);
+    assert_eq!(server.requests(), []);
 }
 
 #[tokio::test]
 async fn unexpected_content_is_an_error() {
-    let server = Server::http(|asked| match asked.line.as_str() {
+    let server = Server::http(|request| match request.line.as_str() {
         "GET /html" => Reply::ok("<html>"),
         "GET /deep" => Reply::ok("[".repeat(100_000)),
         "GET /zip" => Reply::ok("…").header("content-encoding", "gzip"),
@@ -105,7 +105,7 @@ async fn unexpected_content_is_an_error() {
 async fn redirects_on_the_same_server_are_followed() {
     let other = Server::http(|_| Reply::ok("{}"));
     let elsewhere = other.url("/v1?key=hunter2");
-    let server = Server::http(move |asked| match asked.line.as_str() {
+    let server = Server::http(move |request| match request.line.as_str() {
         "GET /old" => Reply::new(301, "").header("location", "/new?a=b"),
         "GET /round" => Reply::new(302, "").header("location", "/round"),
         "GET /away" => Reply::new(307, "").header("location", &elsewhere),
@@ -116,7 +116,7 @@ async fn redirects_on_the_same_server_are_followed() {
     });
     let http = client(json!({ "bearer": "hunter2" }));
     http.get(server.url("/old")).send().await.unwrap();
-    assert_eq!(server.asked()[1].line, "GET /new?a=b");
+    assert_eq!(server.requests()[1].line, "GET /new?a=b");
     let away = format!("307 Temporary Redirect to another server: {}", other.url("/v1?…"));
     for (path, message, help) in [
         ("/round", "more than 5 redirects", "check the URL"),
@@ -129,14 +129,14 @@ async fn redirects_on_the_same_server_are_followed() {
     }
     let err = http.post(server.url("/old")).send().await.unwrap_err();
     assert_eq!(err.status().unwrap(), 303);
-    assert_eq!(other.asked(), []);
+    assert_eq!(other.requests(), []);
 }
 
 #[tokio::test]
 async fn unchanged_response_is_taken_from_the_cache() {
-    let server = Server::http(|asked| {
-        let tag = if asked.headers.contains_key("x-new") { "\"b\"" } else { "\"a\"" };
-        if asked.headers.get("if-none-match").is_some_and(|have| have == tag) {
+    let server = Server::http(|request| {
+        let tag = if request.headers.contains_key("x-new") { "\"b\"" } else { "\"a\"" };
+        if request.headers.get("if-none-match").is_some_and(|have| have == tag) {
             return Reply::new(304, "");
         }
         Reply::ok(format!("[{tag}]")).header("etag", tag)
@@ -152,5 +152,5 @@ async fn unchanged_response_is_taken_from_the_cache() {
     let expected = [("a", false), ("a", true), ("b", false), ("b", true), ("a", false)];
     assert_eq!(seen, expected.map(|(tag, is_unchanged)| (tag.to_owned(), is_unchanged)));
     http.get(server.url("/")).send().await.unwrap();
-    assert!(!server.asked().last().unwrap().headers.contains_key("if-none-match"));
+    assert!(!server.requests().last().unwrap().headers.contains_key("if-none-match"));
 }

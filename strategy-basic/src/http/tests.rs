@@ -192,7 +192,7 @@ fn respects_retry_after() {
     let host = start(&server, json!({ "retries": 5 }));
     check_failure(&host, "GET ", "raise the interval");
     host.stop().unwrap();
-    assert_eq!(server.asked().len(), 1);
+    assert_eq!(server.requests().len(), 1);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn blocking_queries_follow_the_index_and_start_again_after_a_failure() {
     for name in ["a@h", "b@h", "c@h"] {
         wait_names(&host, &[name]);
     }
-    let lines: Vec<_> = server.asked().into_iter().take(4).map(|request| request.line).collect();
+    let lines: Vec<_> = server.requests().into_iter().take(4).map(|request| request.line).collect();
     let queries = ["", "&index=17&wait=300000ms", "&index=1&wait=300000ms", ""];
     assert_eq!(lines, queries.map(|query| format!("GET /v1/nodes?dc=a{query}")));
 }
@@ -258,7 +258,7 @@ fn a_server_that_does_not_block_is_polled_at_the_interval() {
     let server = Server::http(|_| Reply::ok("a@h").header("x-consul-index", "17"));
     let begin = test_support::now();
     let _host = start(&server, json!({ "index_header": "X-Consul-Index", "interval": "500ms" }));
-    test_support::wait_until("three requests", || server.asked().len() >= 3);
+    test_support::wait_until("three requests", || server.requests().len() >= 3);
     assert!(begin.elapsed() >= Duration::from_millis(500));
 }
 

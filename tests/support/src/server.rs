@@ -31,7 +31,7 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A request that the server received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct ReceivedRequest {
     /// Method and path, such as `GET /v1/nodes?page=2`.
     pub line: String,
     /// Headers by their names in lower case.
@@ -54,13 +54,13 @@ pub struct Reply {
 pub struct Server {
     address: SocketAddr,
     scheme: &'static str,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<ReceivedRequest>>>,
     /// Ends the server when it is dropped.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
-type Handler = Arc<dyn Fn(&Asked) -> Reply + Send + Sync>;
+type Handler = Arc<dyn Fn(&ReceivedRequest) -> Reply + Send + Sync>;
 
 impl Reply {
     /// Creates a response with a status and a body.
@@ -83,12 +83,15 @@ impl Reply {
 
 impl Server {
     /// Starts a server without TLS. `handler` returns the response to each request.
-    pub fn http(handler: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
+    pub fn http(handler: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static) -> Self {
         Self::start(None, Arc::new(handler))
     }
 
     /// Starts a server with TLS. [`Authority::server`] creates the `acceptor`.
-    pub fn https(acceptor: TlsAcceptor, handler: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
+    pub fn https(
+        acceptor: TlsAcceptor,
+        handler: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
         Self::start(Some(acceptor), Arc::new(handler))
     }
 
@@ -108,7 +111,7 @@ impl Server {
                 thread::spawn(move || drop(handler(stream)));
             }
         });
-        Self { address, scheme: "http", asked: Arc::default(), stop: None, thread: None }
+        Self { address, scheme: "http", requests: Arc::default(), stop: None, thread: None }
     }
 
     /// Returns the URL of a path on this server.
@@ -119,8 +122,8 @@ impl Server {
 
     /// Returns all requests so far.
     #[must_use]
-    pub fn asked(&self) -> Vec<Asked> {
-        lock(&self.asked).clone()
+    pub fn requests(&self) -> Vec<ReceivedRequest> {
+        lock(&self.requests).clone()
     }
 
     fn start(acceptor: Option<TlsAcceptor>, handler: Handler) -> Self {
@@ -128,9 +131,9 @@ impl Server {
         listener.set_nonblocking(true).expect("a listener can be polled");
         let address = listener.local_addr().expect("a listener has an address");
         let (stop, stopped) = oneshot::channel();
-        let asked = Arc::default();
+        let requests = Arc::default();
         let scheme = if acceptor.is_some() { "https" } else { "http" };
-        let connection_state = ConnectionState { handler, asked: Arc::clone(&asked), connection: 0 };
+        let connection_state = ConnectionState { handler, requests: Arc::clone(&requests), connection: 0 };
         let thread = thread::spawn(move || {
             let runtime = runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime can be made").block_on(async move {
@@ -140,7 +143,7 @@ impl Server {
                 }
             });
         });
-        Self { address, scheme, asked, stop: Some(stop), thread: Some(thread) }
+        Self { address, scheme, requests, stop: Some(stop), thread: Some(thread) }
     }
 }
 
@@ -163,7 +166,7 @@ impl fmt::Debug for Server {
 #[derive(Clone)]
 struct ConnectionState {
     handler: Handler,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<ReceivedRequest>>>,
     connection: usize,
 }
 
@@ -173,13 +176,13 @@ impl ConnectionState {
         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let headers = parts.headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes())));
-        let received = Asked {
+        let received = ReceivedRequest {
             line: format!("{} {}", parts.method, parts.uri),
             headers: headers.collect(),
             body: text(&body),
             connection: self.connection,
         };
-        lock(&self.asked).push(received.clone());
+        lock(&self.requests).push(received.clone());
         let reply = (self.handler)(&received);
         let mut response = Response::builder().status(reply.status);
         for (name, value) in &reply.headers {

@@ -870,8 +870,8 @@ async function follow(connected) {
 	};
 	alive();
 	try {
-		const asked = headers(cursor ? { accept: 'text/event-stream', 'last-event-id': cursor } : { accept: 'text/event-stream' });
-		const response = await fetch('v1/events', { headers: asked, cache: 'no-store', signal: stop.signal });
+		const requestHeaders = headers(cursor ? { accept: 'text/event-stream', 'last-event-id': cursor } : { accept: 'text/event-stream' });
+		const response = await fetch('v1/events', { headers: requestHeaders, cache: 'no-store', signal: stop.signal });
 		if (!response.ok) {
 			const problem = await response.json().catch(() => ({}));
 			throw new RequestError(response.status, problem.detail ?? `The daemon responded with ${response.status}`);

@@ -7,7 +7,7 @@ use std::sync::{
 
 use cluster_core::EventKind;
 use serde_json::Value;
-use test_support::server::{Asked, Authority, Reply, Server};
+use test_support::server::{Authority, ReceivedRequest, Reply, Server};
 
 use super::{DEADLINE, LINES, Rig, revisions, run_host, up_to};
 use crate::{clock, hooks::STOP_MAX};
@@ -21,7 +21,7 @@ fn posting(name: &str, server: &Server, more: &str) -> String {
 }
 
 fn posted(server: &Server) -> Vec<Value> {
-    server.asked().iter().map(|asked| serde_json::from_str(&asked.body).unwrap()).collect()
+    server.requests().iter().map(|request| serde_json::from_str(&request.body).unwrap()).collect()
 }
 
 fn ids(documents: &[Value]) -> Vec<u64> {
@@ -61,7 +61,7 @@ fn repeats_a_post_until_the_server_accepts_it() {
         std::fs::write(rig.path("ca.pem"), authority.pem()).unwrap();
         std::fs::write(rig.path("token"), "hunter2\n").unwrap();
         let tries = AtomicUsize::new(0);
-        let server = Server::https(authority.server("127.0.0.1"), move |_: &Asked| {
+        let server = Server::https(authority.server("127.0.0.1"), move |_: &ReceivedRequest| {
             match tries.fetch_add(1, Ordering::Relaxed) {
                 2 => Reply::new(503, "not now"),
                 3 => Reply::new(404, "nor here"),
@@ -71,14 +71,14 @@ fn repeats_a_post_until_the_server_accepts_it() {
         rig.apply(&posting("post", &server, "ca_file = 'DIR/ca.pem'\nbearer.file = 'DIR/token'"));
         rig.publish(10);
         rig.wait_done("post").await;
-        let (asked, documents) = (server.asked(), posted(&server));
+        let (requests, documents) = (server.requests(), posted(&server));
         assert_eq!(ids(&documents), [1, 2, 3, 3, 3, 4, 5, 6, 7, 8, 9, 10]);
         assert_eq!(documents[2], documents[3], "the same document");
-        for asked in &asked {
-            assert_eq!(asked.line, "POST /events");
-            assert_eq!(asked.headers["content-type"], "application/cloudevents+json");
-            assert_eq!(asked.headers["authorization"], "Bearer hunter2");
-            assert_eq!(asked.connection, 1);
+        for request in &requests {
+            assert_eq!(request.line, "POST /events");
+            assert_eq!(request.headers["content-type"], "application/cloudevents+json");
+            assert_eq!(request.headers["authorization"], "Bearer hunter2");
+            assert_eq!(request.connection, 1);
         }
         let info = rig.info("post");
         assert_eq!((info.delivered, info.failed), (10, 2));
@@ -92,7 +92,8 @@ fn repeats_a_post_until_the_server_accepts_it() {
 fn the_path_of_a_url_is_not_shown() {
     run_host(async || {
         let mut rig = Rig::new();
-        let server = Server::http(|asked: &Asked| Reply::new(404, format!("cannot {}", asked.line)));
+        let server =
+            Server::http(|request: &ReceivedRequest| Reply::new(404, format!("cannot {}", request.line)));
         let url = server.url("/hooks/hunter2?key=hunter3");
         rig.apply(&format!("[[on_event]]\nname = 'chat'\npost = {url:?}\n"));
         rig.publish(1);
@@ -269,7 +270,7 @@ fn a_hook_that_falls_behind_receives_a_resync() {
         let mut rig = Rig::retaining(64);
         let is_open = Arc::new(AtomicUsize::new(0));
         let gate = Arc::clone(&is_open);
-        let server = Server::http(move |_: &Asked| match gate.load(Ordering::Relaxed) {
+        let server = Server::http(move |_: &ReceivedRequest| match gate.load(Ordering::Relaxed) {
             0 => Reply::new(500, ""),
             _ => Reply::ok(""),
         });

@@ -94,14 +94,14 @@ mod tests {
     #[test]
     fn reports_hidden_nodes_only_if_requested() {
         let mut nodes = ConnectedNodes::default();
-        nodes.request(&name("asked@h"));
-        assert!(nodes.up(&name("asked@h"), true));
+        nodes.request(&name("requested@h"));
+        assert!(nodes.up(&name("requested@h"), true));
         assert!(!nodes.up(&name("host@h"), true));
         assert!(nodes.up(&name("visible@h"), false));
-        assert_eq!(nodes.reported(), [name("asked@h"), name("visible@h")]);
+        assert_eq!(nodes.reported(), [name("requested@h"), name("visible@h")]);
         assert!(!nodes.down(&name("host@h")));
-        assert!(nodes.down(&name("asked@h")));
-        assert!(!nodes.down(&name("asked@h")), "the node was already disconnected");
+        assert!(nodes.down(&name("requested@h")));
+        assert!(!nodes.down(&name("requested@h")), "the node was already disconnected");
     }
 
     #[test]
