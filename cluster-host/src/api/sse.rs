@@ -115,8 +115,7 @@ impl EventStream {
             let delivery = match &mut self.end {
                 End::At(end) if self.subscription.cursor() == *end => None,
                 End::At(_) => self.subscription.try_next(),
-                // `Connection::serve` waits for the shutdown, and then polls this stream. A second waker would have
-                // to be registered again for every event and client.
+                // This check needs no waker: `Connection::serve` waits for the shutdown, and then polls this stream.
                 End::Shutdown { shutdown, .. } if shutdown.has_changed().is_err() => None,
                 End::Shutdown { keep_alive, .. } => match self.subscription.poll_next(cx) {
                     Poll::Ready(delivery) => delivery,

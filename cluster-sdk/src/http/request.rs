@@ -32,8 +32,9 @@ use crate::Secret;
 /// assert!(!format!("{request:?}").contains("hunter2"));
 /// let count: u32 = request.header("accept", "application/json").body("text/plain", "a@h").json().await?;
 /// assert_eq!(count, 17);
-/// let request = &server.requests()[0];
-/// assert_eq!((request.headers["authorization"].as_str(), request.body.as_str()), ("Bearer hunter2", "a@h"));
+/// let received = &server.requests()[0];
+/// assert_eq!(received.headers["authorization"], "Bearer hunter2");
+/// assert_eq!(received.body, "a@h");
 ///
 /// // An invalid request fails when it is sent.
 /// assert!(http.get("not a URL").send().await.is_err());

@@ -650,7 +650,7 @@ fn the_list_is_requested_at_the_start_and_at_intervals() {
 }
 
 #[test]
-fn a_connector_without_a_list_is_called_only_once() {
+fn a_connector_without_a_list_gets_only_one_list_request() {
     check(
         [topology("t", ERL), Op::NoList(ERL.unwrap(), Ok(())), wait(3_600)],
         expect![[r#"

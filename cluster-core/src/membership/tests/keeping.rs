@@ -12,7 +12,7 @@ use super::{
 };
 use crate::member::MemberState;
 
-/// Its node is not a member, the connector gets no second disconnect request, and `explain` has the reason. The
+/// The node is not a member, the connector gets no second disconnect request, and `explain` has the reason. The
 /// connection can end later, or the node can be reported again.
 #[test]
 fn a_retained_connection_is_unmanaged() {
