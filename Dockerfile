@@ -14,12 +14,10 @@ WORKDIR /build/libcluster-rs
 COPY . .
 # The program must not refer to the directory in which it was built.
 ENV CLUSTER_HOST_DIST=1
-RUN make build plugins
+RUN make install DESTDIR=/image PREFIX=/usr PLUGINS="gossip epmd dns k8s postgres basic ec2"
 # The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
-RUN install -d /image/usr/bin /image/usr/lib/cluster-host/plugins /image/etc/cluster-host \
+RUN install -d /image/etc/cluster-host \
     && install -d -o 65532 -g 65532 -m 700 /image/run/cluster-host /image/var/lib/cluster-host \
-    && install -m 755 target/release/cluster-host /image/usr/bin/ \
-    && install -m 644 plugins/*.so /image/usr/lib/cluster-host/plugins/ \
     && install -m 644 contrib/deb/cluster.toml /image/etc/cluster-host/
 
 FROM gcr.io/distroless/cc-debian12:nonroot
@@ -29,4 +27,4 @@ ENV RUNTIME_DIRECTORY=/run/cluster-host STATE_DIRECTORY=/var/lib/cluster-host
 USER 65532:65532
 # Checks that the daemon responds. To check readiness, run `cluster-host ready`.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=5s CMD ["/usr/bin/cluster-host", "topologies"]
-ENTRYPOINT ["/usr/bin/cluster-host", "run", "--config", "/etc/cluster-host/cluster.toml", "--plugins", "/usr/lib/cluster-host/plugins"]
+ENTRYPOINT ["/usr/bin/cluster-host", "run", "--config", "/etc/cluster-host/cluster.toml"]

@@ -7,8 +7,16 @@ SHELL := bash
 MAKEFLAGS += --no-print-directory
 
 CARGO ?= cargo
-PLUGINS ?= gossip epmd dns k8s postgres basic ec2
+PREFIX ?= $(HOME)/.local
+# Plugins to build and install. Add `ec2` to get the strategies for AWS.
+PLUGINS ?= gossip epmd dns k8s postgres basic
+# Profile of Cargo. `dist` adds link-time optimisation, which takes several times as long.
+PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
+PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
+LIBRARIES := $(TARGET)/$(PROFILE)
+# The shell does not expand `PREFIX=~/opt` in all cases.
+ROOT := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(nproc))
 # Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
@@ -20,66 +28,71 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+# One call of Cargo builds everything, so that each dependency has one set of features, and is compiled once.
 .PHONY: build
-build: ## Build cluster-host in release mode
-	$(CARGO) build --release --package cluster-host
+build: ## Build cluster-host and its plugins, into target/release/
+	$(CARGO) build --locked --profile $(PROFILE) --package 'cluster-host*' --package 'strategy-*'
+ifneq ($(filter ec2,$(PLUGINS)),)
+	$(CARGO) build --locked --profile $(PROFILE) --manifest-path strategy-ec2/Cargo.toml --target-dir "$(TARGET)"
+endif
 
-# `cargo rustc` builds only the plugin file. `cargo build` would also build an rlib, which prevents link-time
-# optimisation.
+.PHONY: install
+install: build ## Install cluster-host and its plugins. Options: PREFIX (default: ~/.local), DESTDIR, PLUGINS
+	umask 022; mkdir -p "$(ROOT)/bin" "$(ROOT)/lib/cluster-host/plugins"
+	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/"
+	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.so") "$(ROOT)/lib/cluster-host/plugins/"
+
+.PHONY: uninstall
+uninstall: ## Remove the files of `make install`. Third-party plugins stay
+	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.so
+	rmdir "$(ROOT)"/lib/cluster-host{/plugins,} 2>/dev/null || true
+
 .PHONY: plugins
-plugins: ## Build the plugins of this repository in release mode, into plugins/
-	for strategy in $(PLUGINS); do \
-	    $(CARGO) rustc --release --manifest-path strategy-$$strategy/Cargo.toml --target-dir "$(TARGET)" \
-	        --lib --crate-type cdylib; \
-	    install -m 644 "$(TARGET)/release/libstrategy_$$strategy.so" plugins/; \
-	done
+plugins: build ## Copy the plugins into plugins/, to run cluster-host in this directory without installing it
+	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.so") plugins/
 
 .PHONY: elixir
-elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/
-	$(CARGO) build --release --package cluster-host-bundle
-	scripts/elixir-package.sh dist/cluster_host "$(TARGET)/release/cluster-host-bundle"
+elixir: build ## Build the package for Elixir and Erlang, into dist/cluster_host/
+	scripts/elixir-package.sh dist/cluster_host "$(PROGRAM)-bundle"
 
 # With `--test`, Cargo builds the dependencies with the same features as `make test`, so that they are built only once.
 .PHONY: demo
-demo: ## Run a cluster of three nodes on this machine, and kill one of them
+demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
 	$(CARGO) build --bin cluster-host --test loopback
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # Sets of tests. CONTRIBUTING.md describes which tests are in each set.
-TEST := tests demo test-elixir
-LINT := fmt wording clippy doc deny
-LONG := tests:test-all ec2 publishable
-
 .PHONY: test
-test: setup-tests ## Run the tests, in less than ten minutes
-	scripts/checks.py $(TEST)
+test: setup-tests ## Run the tests that this machine allows. With STRICT=1, a skipped test is a failure
+	scripts/test.sh rust test-doc demo test-elixir:namespaces,ip,erlang,elixir
 
 .PHONY: lint
 lint: ## Check the format, the wording, Clippy, the documentation and the licences of dependencies
-	scripts/checks.py $(LINT)
+	scripts/test.sh fmt wording clippy doc deny
+
+.PHONY: test-long
+test-long: setup-test-all ## Run tests that take long, or need servers, a browser or other unusual tools
+	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable
 
 .PHONY: test-all
-test-all: setup-test-all ## Run test, lint, and tests that take long or need unusual tools
-	scripts/checks.py $(TEST) $(LINT) $(LONG) simulation dist-test
+test-all: test lint test-long sim ## Run test, lint, test-long, sim, and the tests of the Debian package
+	scripts/test.sh dist-test
 
-.PHONY: ci
-ci: setup-test-all ## Run test-all without the large simulations and the tests of the Debian package
-	scripts/checks.py $(TEST) $(LINT) $(LONG)
+.PHONY: test-doc
+test-doc:
+	$(CARGO) test --doc --no-fail-fast --quiet
 
-# If a test fails, the output contains the command that repeats it with the same seed.
+# If a test fails, the summary contains the seed.
 .PHONY: soak
 soak: export PROPTEST_RNG_SEED := $(shell echo $$SRANDOM)
 soak: export PROPTEST_CASES ?= 5000
-soak: setup-tests ## Run random tests with a new seed and many cases, and long load tests
-	scripts/checks.py tests tests:soak
+soak: setup-test-all ## Run random tests with a new seed and many cases, and long load tests
+	scripts/test.sh rust
+	RUST_TEST_THREADS=1 scripts/test.sh rust:soak
 
 .PHONY: sim
 sim: export PROPTEST_CASES ?= 1000
 sim: ## Simulate large clusters, and 1,000 clusters with random faults
-	scripts/checks.py simulation
-
-.PHONY: simulation
-simulation:
 	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored
 
 .PHONY: fuzz
@@ -88,21 +101,21 @@ fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each tar
 	scripts/fuzz.py
 
 .PHONY: faults
-faults: ## Run daemons under faults, and write the effects to target/reliability/faults/
+faults: setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
 	scripts/setup-tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
-	scripts/checks.py tests:faults
+	scripts/test.sh rust:faults
 
 .PHONY: reliability
 reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reliability.md
 	scripts/reliability.py
 
 .PHONY: setup-tests
-setup-tests: ## Install the Debian packages that `make test` needs
+setup-tests: ## Unpack the missing tools of `make test` below target/
 	scripts/setup-tests.sh
 
 .PHONY: setup-test-all
-setup-test-all: ## Install the Debian packages that `make test-all` needs
+setup-test-all: setup-tests ## Install the Debian packages that `make test-all` needs
 	scripts/setup-tests.sh all
 
 .PHONY: fmt
@@ -199,8 +212,7 @@ setup-dist: ## Install the Cargo commands that build the packages
 	scripts/setup-cargo.sh auditable cyclonedx deb
 
 .PHONY: bench
-bench: PLUGINS := $(filter-out ec2,$(PLUGINS))
-bench: build plugins ## Run the benchmarks, each with a comparison in the same run
+bench: plugins ## Run the benchmarks, each with a comparison in the same run
 	missed=; for bench in benches/src/bin/*.rs; do \
 	    $(CARGO) run --quiet --profile bench --package benches --bin "$$(basename "$$bench" .rs)" || \
 	        missed="$$missed $$bench"; \

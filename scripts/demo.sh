@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs three nodes on this machine: they find each other through loopback multicast, one is killed, returns, and another
-# one stops cleanly. The demo needs no root, no network and no other service.
+# one stops cleanly. Then a running daemon gets a new plugin. The demo needs no root, no network and no other service.
 #
 #     scripts/demo.sh PROGRAM PLUGINS   cluster-host and the plugin directory; `make demo` builds both
 #
@@ -141,7 +141,7 @@ done
 show_members
 before=${incarnation[alice/carol]}
 
-step "2. Kill carol (kill -9): a node is down $timeout s after its last heartbeat"
+step "2. Kill carol (kill -9): a node is down after heartbeat_timeout, here $timeout s (default: 30 s)"
 forget
 began=$(now)
 kill -9 "${pid[carol]}"
@@ -174,4 +174,26 @@ unset 'pid[bob]'
 ((code == 0)) || fail "cluster-host of bob ended with exit code $code"
 show_members
 
-printf '\n%sThe demo succeeded.%s Next: connect your own nodes, see "Quick start" in README.md.\n' "$green" "$plain"
+step "5. Drop a plugin file into the plugin directory of the running daemons"
+echo "  \$ install -m 644 libstrategy_basic.so plugins/"
+install -m 644 "$plugins/libstrategy_basic.so" "$dir/plugins/"
+end=$((SECONDS + deadline))
+until line=$(grep -o 'plugin file .* added ([^)]*)' "$dir/alice.log"); do
+    ((SECONDS < end)) || fail "alice did not log the new plugin file"
+    sleep 0.05
+done
+echo "  ${green}alice${plain}  ${line/$dir\//}"
+
+step "6. Name its strategy in the configuration of alice"
+began=$(now)
+tee -a "$dir/alice.toml" <<TOML | sed "s/^./    $dim&/; s/\$/$plain/"
+[topologies.inventory]
+strategy = "exec"
+config = { command = ["printf", 'dave@127.0.0.2\\nerin@127.0.0.3'] }
+connect = "none"
+TOML
+report alice "found dave" node_up dave
+report alice "found erin" node_up erin
+show_members
+
+printf '\n%sThe demo succeeded.%s Next: connect your own nodes, see "Run a cluster" in README.md.\n' "$green" "$plain"

@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
 
-profile=${PROFILE:-release}
+profile=${PROFILE:-dist}
 read -ra plugins <<<"${PLUGINS:-gossip epmd dns k8s postgres basic ec2}"
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target/dist}
 built=$CARGO_TARGET_DIR/$profile

@@ -49,6 +49,7 @@ fn host(lan: &Lan, secret: Option<&str>) -> Host {
 
 /// Heartbeats are readable with and without a secret, in the encoding of OTP 25 and in that of OTP 26.
 #[test]
+#[ignore = "needs erlang"]
 fn daemons_and_libcluster_read_each_others_heartbeats() {
     for version in [1, 2] {
         for secret in [None, Some("somepassword"), Some("pässwörd")] {
@@ -63,6 +64,7 @@ fn daemons_and_libcluster_read_each_others_heartbeats() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn daemons_and_libcluster_agree_on_names_that_are_not_ascii() {
     for version in [1, 2] {
         let lan = Lan::new();
@@ -76,6 +78,7 @@ fn daemons_and_libcluster_agree_on_names_that_are_not_ascii() {
 
 /// Heartbeats that the daemon cannot decrypt only increment a counter.
 #[test]
+#[ignore = "needs erlang"]
 fn ignores_nodes_with_another_secret_or_none() {
     let lan = Lan::new();
     let host = host(&lan, Some("somepassword"));
@@ -91,6 +94,7 @@ fn ignores_nodes_with_another_secret_or_none() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn no_version_of_libcluster_connects_to_a_leaving_node() {
     let lan = Lan::new();
     let leaving = host(&lan, None);
@@ -109,6 +113,7 @@ fn no_version_of_libcluster_connects_to_a_leaving_node() {
 
 /// Two daemons and two nodes with libcluster find each other.
 #[test]
+#[ignore = "needs erlang"]
 fn forms_one_cluster_with_libcluster() {
     let lan = Lan::new();
     let beams = ["beam1@127.0.0.1", "beam2@127.0.0.1"];

@@ -70,8 +70,7 @@ fn config_is_validated() {
     let directory = plugins.path().to_str().unwrap();
     let (code, out, errors) = outcome(&cluster_host(&["plugins", "--plugins", directory]));
     assert!(code == Some(0) && out.contains("strategy-c") && out.contains("machines"), "{out}{errors}");
-    let (code, out, errors) =
-        outcome(&cluster_host(&["strategies", "--plugins", directory, "describe", "machines"]));
+    let (code, out, errors) = outcome(&cluster_host(&["strategies", "--plugins", directory, "machines"]));
     assert!(code == Some(0) && out.contains("file"), "{out}{errors}");
 
     let file = plugins.path().join("host.toml");
@@ -107,7 +106,7 @@ fn incomplete_tables_are_rejected() {
         let plugins = Plugins::with(&[]);
         build(&plugins, NAME, change);
         let directory = plugins.path().to_str().unwrap();
-        let describe = ["strategies", "--plugins", directory, "describe", "machines"];
+        let describe = ["strategies", "--plugins", directory, "machines"];
         let (code, out, errors) = outcome(&cluster_host(&describe));
         assert!(code != Some(0) && (out.clone() + &errors).contains(reason), "{reason}: {out}{errors}");
     }

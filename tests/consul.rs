@@ -30,7 +30,7 @@ fn register(port: u16, address: &str, status: &str) {
 }
 
 #[test]
-#[ignore = "needs the path of Consul in CONSUL"]
+#[ignore = "make test-real"]
 fn changes_arrive_immediately_and_an_outage_changes_no_member() {
     let (port, plugins, directory) = (free_port(), Plugins::with(&[BASIC]), private_directory());
     let consul = start_consul(port);

@@ -63,6 +63,7 @@ fn serve(address: &str, port: u16) -> Arc<Mutex<Vec<TcpStream>>> {
 
 /// A node leaves when its DNS record is removed, and returns with the record.
 #[test]
+#[ignore = "needs knotd"]
 fn finds_nodes_by_a_dns_name() {
     let (knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let hosts = ALL.map(|node| start(&knot, &plugins, node, "\"none\""));
@@ -85,6 +86,7 @@ fn finds_nodes_by_a_dns_name() {
 /// While the name server does not respond, the topology is `degraded` and all nodes stay connected. After its restart,
 /// changed records take effect.
 #[test]
+#[ignore = "needs knotd"]
 fn nodes_stay_connected_without_the_dns_server() {
     let (mut knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let port = free_port();

@@ -108,7 +108,7 @@ fn counts(host: &Host) -> (u64, u64) {
     (topology["counters"]["datagrams_accepted"].as_u64().unwrap_or_default(), all)
 }
 
-/// Datagrams that are not heartbeats only increment a counter. Some of them end the supervisor of libcluster 3.5.
+/// Datagrams that are not heartbeats only increment a counter.
 #[test]
 fn bad_datagrams_increment_one_counter() {
     for secret in [None, Some("somepassword")] {

@@ -16,8 +16,8 @@
 //!
 //! In `text`, times and long numbers may differ, and `…` stands for any text.
 //!
-//! Readers do not see the block from `<!-- sh` to `-->`. It creates what they already have. In all blocks,
-//! `$GUIDE_PLUGINS` is a directory with the plugins of this repository, and `$GUIDE_SOURCE` is the repository.
+//! Readers do not see the block from `<!-- sh` to `-->`. It creates what they already have, such as a second machine,
+//! and never contains a step that they need. Each page starts after `make install`. `$GUIDE_SOURCE` is the repository.
 
 mod examples;
 mod libcluster;
@@ -32,7 +32,7 @@ use std::{fs, path::PathBuf, sync::Mutex, thread};
 use serde_json::Value;
 
 use self::page::{Language, Page};
-use crate::host::{BASIC, DNS, EPMD, GOSSIP, K8S, POSTGRES, Plugins};
+use crate::{host::private_directory, install::make};
 
 /// Maximum number of blocks that do not run, on all pages together.
 const NOT_RUN_MAX: usize = 20;
@@ -59,19 +59,21 @@ fn pages() -> Vec<Page> {
 
 /// Each command succeeds and prints the shown output, and each configuration passes `check`.
 #[test]
+#[ignore = "needs namespaces, ip, erlang, elixir, curl, jq, make, openssl, python3"]
 fn commands_print_what_the_pages_show() {
-    run_pages(pages().into_iter().filter(|page| !page.runs_cargo()).collect());
+    run_pages(pages().into_iter().filter(|page| !page.needs_rare_tools()).collect());
 }
 
-/// Like `commands_print_what_the_pages_show`, for pages whose commands run Cargo.
+/// Like `commands_print_what_the_pages_show`, for pages that need Cargo, Prometheus or systemd.
 #[test]
 #[ignore = "make test-all"]
-fn commands_of_pages_that_build_print_what_the_pages_show() {
-    run_pages(pages().into_iter().filter(Page::runs_cargo).collect());
+fn commands_of_pages_with_rare_tools_print_what_the_pages_show() {
+    run_pages(pages().into_iter().filter(Page::needs_rare_tools).collect());
 }
 
 fn run_pages(pages: Vec<Page>) {
-    let plugins = Plugins::with(&[BASIC, DNS, EPMD, GOSSIP, K8S, POSTGRES]);
+    let prefix = private_directory();
+    make(&["install", &format!("PREFIX={}", prefix.path().display())]);
     let queue = Mutex::new(pages);
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -80,7 +82,7 @@ fn run_pages(pages: Vec<Page>) {
                 loop {
                     let next = queue.lock().unwrap().pop();
                     let Some(page) = next else { break };
-                    if let Err(failure) = run::page(&page, plugins.path()) {
+                    if let Err(failure) = run::page(&page, prefix.path()) {
                         failures.lock().unwrap().push(failure);
                     }
                 }

@@ -1,10 +1,7 @@
 //! End-to-end tests. They run the `cluster-host` program with real plugin files, sockets, network namespaces and
 //! Erlang nodes, and use only its command line, its HTTP API and its network protocols.
 //!
-//! `lab::` needs network namespaces, `beam::` and `erlang::` Erlang and Elixir, `dns::` Knot DNS,
-//! `postgres::` PostgreSQL and Redis, `minisign::` minisign, `browser::` Chromium, `prometheus::` Prometheus, `packaging::` systemd, and `guide::` most of these. If a
-//! tool is missing, these tests fail and name it. `make setup-tests` installs all tools. CONTRIBUTING.md describes the
-//! marks of tests that `make test` does not run.
+//! A test that needs a tool or a permission names it in `#[ignore]`. CONTRIBUTING.md describes these marks.
 #![cfg(test)]
 
 mod access;
@@ -28,6 +25,7 @@ mod gossip_wire;
 mod guide;
 mod hooks;
 mod host;
+mod install;
 mod isolation;
 mod kubernetes;
 mod lab;

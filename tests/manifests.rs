@@ -15,11 +15,9 @@ use k8s_openapi::{
     serde::de::DeserializeOwned,
 };
 use serde_json::{Value, json};
+use test_support::{Process, free_port, tied};
 
-use crate::{
-    host::{EPMD, K8S, Plugins, private_directory},
-    kubernetes::rights,
-};
+use crate::{host::private_directory, install::make, kubernetes::rights};
 
 const NAMESPACE: &str = "store";
 /// User ID in the Dockerfile.
@@ -43,6 +41,14 @@ impl Manifests {
         let files = fs::read_dir(root().join("contrib/kubernetes")).unwrap().count();
         assert_eq!(files, resources.len() + 1, "a file is missing in kustomization.yaml");
         Self(all)
+    }
+
+    /// Returns the manifests of the quick start in the guide.
+    fn quick_start() -> Self {
+        let page = read("docs/kubernetes.md");
+        let block = page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
+        let with_kind = |document: Value| (document["kind"].as_str().unwrap().to_owned(), document);
+        Self(documents(block).into_iter().map(with_kind).collect())
     }
 
     /// Returns a manifest as its Kubernetes type. Unknown keys are errors.
@@ -218,31 +224,44 @@ fn the_role_is_the_same_everywhere() {
     let expected = rules(&Manifests::read().0["Role"]);
     let role = |yaml: &str| documents(yaml).into_iter().find(|document| document["kind"] == "Role").unwrap();
     assert_eq!(expected, rules(&role(rights::ALL)));
-    let page = read("docs/kubernetes.md");
-    let block = page.split("```yaml\n").find(|block| block.contains("kind: Role\n")).unwrap();
-    assert_eq!(expected, rules(&role(block.split("```").next().unwrap())));
+    assert_eq!(expected, rules(&Manifests::quick_start().0["Role"]));
 }
 
-/// `check` prints no warning for the configuration in the manifests.
+/// The command of each manifest starts the daemon without a warning, among the files that the Dockerfile installs.
 #[test]
-fn the_configuration_passes_check() {
-    let manifests = Manifests::read();
-    let config: ConfigMap = manifests.typed();
-    let directory = private_directory();
-    let file = directory.path().join("cluster.toml");
-    fs::write(&file, &config.data.unwrap()["cluster.toml"]).unwrap();
-    let plugins = Plugins::with(&[K8S, EPMD]);
-    let pod = manifests.pod();
-    let variables = variables(&pod.init_containers.unwrap()[0]);
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cluster-host"));
-    command.args(["check", "--config"]).arg(&file).arg("--plugins").arg(plugins.path()).env_clear();
-    for name in variables.keys() {
-        command.env(name, if name == "POD_IP" { "10.1.0.7" } else { "x" });
+#[ignore = "needs make"]
+fn each_manifest_starts_in_the_layout_of_the_image() {
+    let image = private_directory();
+    let in_image = |path: &str| format!("{}{path}", image.path().display());
+    let dockerfile = read("Dockerfile");
+    let instruction = |start: &str| dockerfile.lines().find_map(|line| line.strip_prefix(start)).unwrap();
+    let prefix = instruction("RUN make install DESTDIR=/image ").split(' ').next().unwrap();
+    make(&["install", &format!("DESTDIR={}", in_image("")), prefix]);
+    let entrypoint: Vec<String> = serde_json::from_str(instruction("ENTRYPOINT ")).unwrap();
+
+    for manifests in [Manifests::read(), Manifests::quick_start()] {
+        let sidecar = manifests.pod().init_containers.unwrap().remove(0);
+        let mount = sidecar.volume_mounts.iter().flatten().find(|mount| mount.name == "cluster").unwrap();
+        fs::create_dir_all(in_image(&mount.mount_path)).unwrap();
+        for (name, content) in manifests.typed::<ConfigMap>().data.unwrap() {
+            fs::write(in_image(&format!("{}/{name}", mount.mount_path)), content).unwrap();
+        }
+        let words =
+            sidecar.command.as_ref().unwrap_or(&entrypoint).iter().chain(sidecar.args.iter().flatten());
+        let mut words = words.map(|word| match word.as_str() {
+            "cluster-host" => in_image("/usr/bin/cluster-host"),
+            path if path.starts_with('/') => in_image(path),
+            address if address.starts_with("0.0.0.0:") => format!("127.0.0.1:{}", free_port()),
+            _ => word.clone(),
+        });
+        let mut command = tied(words.next().unwrap());
+        command.args(words).env_clear().env("RUNTIME_DIRECTORY", image.path()).env("HOME", image.path());
+        for name in variables(&sidecar).keys() {
+            command
+                .env(name, if name == "POD_IP" { "127.0.0.1" } else { "a value from the pod or its secret" });
+        }
+        let daemon = Process::start(&mut command);
+        daemon.wait_line("cluster-host started");
+        assert!(!daemon.log().contains("configuration warning"));
     }
-    let output = command.output().unwrap();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert_eq!(
-        (text(&output.stdout), text(&output.stderr)),
-        ("ok: 1 topology, strategies: kubernetes, connectors: erlang\n".to_owned(), String::new())
-    );
 }

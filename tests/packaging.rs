@@ -87,6 +87,7 @@ fn completions_work_in_zsh() {
 
 /// `systemd-analyze` finds no error in the unit, and its exposure is below the limit that the documentation names.
 #[test]
+#[ignore = "make test-all"]
 fn the_unit_is_valid_and_well_protected() {
     let text = fs::read_to_string(root().join(UNIT)).unwrap();
     assert!(text.contains("ExecStart=/usr/bin/cluster-host run "), "{text}");

@@ -316,6 +316,7 @@ mod lab {
     /// Pinned plugins are loaded even if the kernel forbids to execute memory files (`vm.memfd_noexec = 2`, set for a
     /// process namespace).
     #[test]
+    #[ignore = "needs namespaces, root"]
     fn loads_plugins_if_memory_files_are_not_executable() {
         let fixture = Fixture::with(&[FAULTY]);
         fixture.configure("lock = \"plugins.lock\"", "");
@@ -346,6 +347,7 @@ mod minisign {
 
     /// With `trusted_keys`, the lock file or each plugin needs a valid signature.
     #[test]
+    #[ignore = "needs minisign"]
     fn requires_a_signed_lock_file_or_signed_plugins() {
         let fixture = Fixture::with(&[FAULTY]);
         fs::create_dir_all(fixture.path("home/.minisign")).unwrap();

@@ -1,4 +1,4 @@
-//! Bad files in the plugin directory of a running daemon. `cluster-plugin/src/inspect/tests.rs` tests each kind of bad
+//! Files in the plugin directory of a running daemon. `cluster-plugin/src/inspect/tests.rs` tests each kind of bad
 //! file.
 
 use std::{
@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    host::{GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome},
+    host::{DNS, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome},
     lan::Lan,
 };
 
@@ -49,4 +49,29 @@ fn refuses_to_start_without_a_needed_plugin() {
     for text in [host.log(), out + &errors] {
         assert!(text.contains(GOSSIP) && text.contains("cut off"), "{text}");
     }
+}
+
+#[test]
+fn the_log_reports_each_change_of_a_plugin_file() {
+    let lan = Lan::new();
+    let alice = lan.start(ALICE, "");
+    alice.wait_up(&[ALICE]);
+    let (new, file) = (lan.plugins.path().join("new"), lan.plugins.path().join(DNS));
+    let logs = |change: &str| {
+        let line = format!("reloaded: plugin file {} {change}", file.display());
+        alice.wait_for(&line, || alice.log().contains(&line).then_some(()));
+    };
+    let drop_in = |mode| {
+        fs::copy(built(DNS), &new).unwrap();
+        fs::set_permissions(&new, Permissions::from_mode(mode)).unwrap();
+        fs::rename(&new, &file).unwrap();
+    };
+    drop_in(0o666);
+    logs("rejected");
+    fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
+    logs("added (dns, ");
+    drop_in(0o644);
+    logs("replaced");
+    fs::remove_file(&file).unwrap();
+    logs("removed");
 }

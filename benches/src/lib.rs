@@ -154,7 +154,7 @@ fn nanoseconds(figure: f64) -> String {
     }
 }
 
-/// Returns the path of a plugin that `make plugins` has built. Cargo's own build of it has no link-time optimisation.
+/// Returns the path of a plugin that `make plugins` has built.
 #[must_use]
 pub fn plugin(file: &str) -> std::path::PathBuf {
     std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../plugins").join(file)

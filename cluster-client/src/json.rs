@@ -286,6 +286,8 @@ pub struct Reload {
     pub topologies: BTreeMap<String, Vec<TopologyName>>,
     /// Hooks by change: `added`, `changed` or `removed`.
     pub hooks: BTreeMap<String, Vec<String>>,
+    /// One message for each plugin file that was added, replaced, rejected or removed.
+    pub plugin_files: Vec<String>,
     /// Valid settings that are probably unintended.
     pub warnings: Vec<String>,
     /// Result of a dry run for each topology whose strategy changes.

@@ -57,6 +57,4 @@ pub use status::{Counters, NotReady, PluginUse, Ready};
 mod pages {
     #[doc = include_str!("../../docs/embedding.md")]
     struct Embedding;
-    #[doc = include_str!("../../README.md")]
-    struct Readme;
 }

@@ -94,13 +94,12 @@ fn strategies_lists_names_and_describes_options() {
     let tcp = ["connector", "tcp", "cluster-plugin", "0.1.0", "(built", "in)"];
     assert!(list.lines().any(|line| line.split_whitespace().eq(tcp)), "{list}");
     assert!(list.lines().any(|line| line.starts_with("strategy ") && line.ends_with("/good.so")), "{list}");
-    let tcp = strategies(&["--plugins", root, "describe", "tcp"]);
+    let tcp = strategies(&["--plugins", root, "tcp"]);
     assert!(tcp.starts_with("connector tcp, plugin cluster-plugin 0.1.0 (built in)\n"), "{tcp}");
     for option in ["dead_after ", "port "] {
         assert!(tcp.lines().any(|line| line.starts_with(option)), "{tcp}");
     }
-    let json: Value =
-        serde_json::from_str(&strategies(&["--plugins", root, "describe", "tcp", "--json"])).unwrap();
+    let json: Value = serde_json::from_str(&strategies(&["--plugins", root, "tcp", "--json"])).unwrap();
     assert_eq!(json[0]["name"], "tcp");
 }
 

@@ -181,7 +181,7 @@ defmodule TestServers do
   end
 end
 
-# `scripts/checks.py` reads the result in the format of Rust tests.
+# `scripts/test.sh` reads the result in the format of Rust tests.
 ExUnit.after_suite(fn %{total: total, failures: failures} ->
   IO.puts(
     "test result: #{if failures == 0, do: "ok", else: "FAILED"}. #{total - failures} passed; #{failures} failed"

@@ -1,8 +1,7 @@
 //! Encryption of libcluster's `Gossip` with `secret`: AES-256-CBC with the key SHA-256(secret).
 //!
 //! This encryption has no salt, no authentication and no protection against replays. It separates clusters on the same
-//! network, but does not stop an attacker. Two inputs that libcluster 3.5 accepts, but no node sends, are rejected:
-//! bytes after the last complete block, and a padding byte of 0.
+//! network, but does not stop an attacker. Prefer `authenticated_gossip`.
 
 use std::fmt;
 

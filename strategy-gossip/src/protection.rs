@@ -86,9 +86,7 @@ impl Protection {
     /// Reads the message in a datagram, and decrypts it in `buffer`.
     ///
     /// If the datagram is not exactly one complete message, the result is `None` for any reason. CBC has no
-    /// authentication. If an attacker can distinguish a wrong padding from a wrong content, by a counter or by the
-    /// time, they can decrypt recorded datagrams and forge new ones (a padding oracle). So the padding is checked last,
-    /// as the part after the message.
+    /// authentication, so the reasons must be indistinguishable. For this, the padding is checked last.
     pub(crate) fn open<'a>(&self, datagram: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<Opened<'a>> {
         if datagram.len() > DATAGRAM_BYTES_MAX {
             return None;

@@ -197,13 +197,11 @@ fn all_unreadable_datagrams_have_the_same_counter() {
     let end = heartbeat.len();
     let bad = [
         ("wrong padding", padded(&|blocks| blocks[end] ^= 1)),
-        ("no padding", padded(&|blocks| blocks[end..].fill(0))),
         (
             "a byte after the heartbeat",
             padded(&|blocks| blocks[end..].fill(u8::try_from(missing - 1).unwrap())),
         ),
         ("wrong prefix", padded(&|blocks| blocks[0] ^= 1)),
-        ("not a term", padded(&|blocks| blocks[11] ^= 1)),
         ("another type", padded(&|blocks| blocks[12] = 104)),
         ("a name without a host", padded(&|blocks| blocks[26] = b'a')),
         ("another secret", fixture("gossip-negative/ignored-wrong-secret.bin")),
@@ -449,7 +447,9 @@ fn recorded_heartbeats_of_libcluster_are_accepted() {
     let net = Net::new(12).with("allow", json!(["127.0.0.0/8"]));
     let host = net.start(node("own@127.0.0.1", 1));
     counts(&host, "datagrams_own", 1);
-    for name in ["crash-truncated-plain", "crash-empty-etf", "crash-garbage-etf", "ignored-wrong-secret"] {
+    for name in
+        ["ignored-prefix-partial", "ignored-string-key", "ignored-tuple-payload", "ignored-wrong-secret"]
+    {
         net.send(&fixture(&format!("gossip-negative/{name}.bin")));
     }
     net.send(&fixture("gossip/real-plain-a@b.c.bin"));

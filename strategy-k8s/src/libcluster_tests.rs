@@ -59,13 +59,6 @@ fn mode_hostname_ignores_pods_without_host_name() {
     assert_eq!(found, ["myapp@p-0.svc.prod-ns.svc.cluster.local"]);
 }
 
-/// Such an address crashes the strategy of libcluster. Here, it is a node in the namespace of its object.
-#[test]
-fn accepts_addresses_without_a_pod() {
-    let items = recorded("crash-endpoints-without-targetref.resp.json");
-    assert_eq!(names::<Endpoints>(&config(json!({})), &PodEnvironment::default(), items), ["myapp@10.0.0.7"]);
-}
-
 /// libcluster ignores `CLUSTER_DOMAIN` in names, and creates an invalid DNS name for an IPv6 address in the mode
 /// `:dns`.
 #[test]

@@ -100,7 +100,7 @@ fn a_new_watching_strategy_finds_nodes() {
 #[ignore = "make test-all"]
 fn a_new_registry_strategy_describes_its_options() {
     let new = Crate::new(&["--registry", "redis"], "strategy-redis");
-    let (code, described, _) = new.host(&["strategies", "describe", "redis"]);
+    let (code, described, _) = new.host(&["strategies", "redis"]);
     assert!(code == Some(0) && described.contains("Nodes that meet in Redis."), "{described}");
 }
 
@@ -108,7 +108,7 @@ fn a_new_registry_strategy_describes_its_options() {
 #[ignore = "make test-all"]
 fn a_new_connector_connects_nodes() {
     let new = Crate::new(&["--connector", "tunnel"], "connector-tunnel");
-    let (code, described, _) = new.host(&["strategies", "describe", "tunnel"]);
+    let (code, described, _) = new.host(&["strategies", "tunnel"]);
     assert!(code == Some(0) && described.contains("TCP connections that stay open."), "{described}");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();

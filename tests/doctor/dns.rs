@@ -15,6 +15,7 @@ fn setup(knot: &Knot, plugins: &Plugins, query: &str) -> Setup {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn reports_an_unknown_name_and_a_server_that_does_not_respond() {
     let (mut knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let address = knot.address();

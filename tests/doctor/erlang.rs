@@ -28,6 +28,7 @@ fn pair(site: &Site) -> [Beam; 2] {
 
 /// All checks pass in a working cluster, and they leave no connection open.
 #[test]
+#[ignore = "needs erlang"]
 fn passes_in_a_working_cluster() {
     let site = Site::new();
     let beams = pair(&site);
@@ -40,6 +41,7 @@ fn passes_in_a_working_cluster() {
 
 /// Either the other node or the local node has another cookie than the configured one.
 #[test]
+#[ignore = "needs erlang"]
 fn reports_another_cookie() {
     let site = Site::new();
     let a = site.beam(A, &[]);
@@ -62,6 +64,7 @@ fn reports_another_cookie() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_a_cookie_file_that_is_missing_or_readable_by_all() {
     let site = Site::new();
     let _beams = pair(&site);
@@ -84,6 +87,7 @@ fn reports_a_cookie_file_that_is_missing_or_readable_by_all() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_an_epmd_that_does_not_run_or_has_another_port() {
     let site = Site::new();
     let beams = pair(&site);
@@ -109,6 +113,7 @@ fn reports_an_epmd_that_does_not_run_or_has_another_port() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_nodes_that_are_not_registered_at_epmd() {
     let site = Site::new();
     let a = site.beam(A, &[]);
@@ -131,6 +136,7 @@ fn reports_nodes_that_are_not_registered_at_epmd() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_a_frozen_node() {
     let site = Site::new();
     let [_a, b] = pair(&site);
@@ -146,6 +152,7 @@ fn reports_a_frozen_node() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_that_only_one_side_uses_tls() {
     let site = Site::new();
     let certificates = Certificates::make();
@@ -182,6 +189,7 @@ fn reports_that_only_one_side_uses_tls() {
 
 /// Names in the configuration are checked before anything else, and discovered names later.
 #[test]
+#[ignore = "needs erlang"]
 fn reports_a_mix_of_short_and_long_names() {
     let site = Site::new();
     let a = site.beam(A, &[]);
@@ -205,6 +213,7 @@ fn reports_a_mix_of_short_and_long_names() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_another_node_at_the_address() {
     let site = Site::new();
     let port = free_port();

@@ -13,6 +13,7 @@ use crate::{
 const FAST: &str = "heartbeat_interval = \"500ms\"";
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn reports_that_a_firewall_blocks_multicast() {
     run(2, |lab| {
         let config = format!(
@@ -34,6 +35,7 @@ fn reports_that_a_firewall_blocks_multicast() {
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn reports_that_a_firewall_blocks_the_port_of_a_node() {
     run(2, |lab| {
         let plugins = Plugins::with(&[FAULTY]);

@@ -25,8 +25,8 @@ fn reports_a_missing_or_empty_node_list() {
     fs::write(&path, "").unwrap();
     setup.diagnose().check(&expect![[r#"
         fail discovery [t] file responds, but finds no nodes
-          fix: change its config so that it selects your nodes: cluster-host strategies describe file
-        check failed: discovery (t): file responds, but finds no nodes; to fix it: change its config so that it selects your nodes: cluster-host strategies describe file.
+          fix: change its config so that it selects your nodes: cluster-host strategies file
+        check failed: discovery (t): file responds, but finds no nodes; to fix it: change its config so that it selects your nodes: cluster-host strategies file.
     "#]]);
     fs::write(&path, "b@127.0.0.1\n").unwrap();
     setup.diagnose().check_passed();

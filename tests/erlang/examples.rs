@@ -95,6 +95,7 @@ impl Example {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn the_erlang_example_forms_a_cluster() {
     need("erl", "erlang-base");
     let example = Example::copy("sidecar-erlang");
@@ -105,6 +106,7 @@ fn the_erlang_example_forms_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs erlang, elixir"]
 fn the_elixir_example_forms_a_cluster() {
     need("mix", "elixir");
     let example = Example::copy("sidecar-elixir");

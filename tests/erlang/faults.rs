@@ -4,6 +4,7 @@ use super::{A, ALL, B, C, LENIENT, Site, by_epmd, check_no_nodedown, wait_connec
 
 /// If epmd ends, all connections stay. After its restart, nodes register again, and a new node is connected.
 #[test]
+#[ignore = "needs erlang"]
 fn a_restart_of_epmd_disconnects_no_node() {
     let mut site = Site::new();
     let pairs = [A, B].map(|node| site.pair(node, &[], &by_epmd(&ALL), ""));
@@ -32,6 +33,7 @@ fn wait_formed_two(pairs: &[super::Pair; 2]) {
 
 /// Two daemons connect their nodes to each other at the same time, again and again. Each time, one connection remains.
 #[test]
+#[ignore = "needs erlang"]
 fn simultaneous_connections_result_in_one() {
     let site = Site::new();
     let strategy = by_epmd(&[A, B]);
@@ -49,6 +51,7 @@ fn simultaneous_connections_result_in_one() {
 /// After the net tick time, a frozen node is `down` for its own daemon and for the others. It is up again when it
 /// continues.
 #[test]
+#[ignore = "needs erlang"]
 fn a_frozen_node_is_down_until_it_continues() {
     let site = Site::new();
     let trio = site.trio(&["-kernel", "net_ticktime", "8"], &by_epmd(&ALL), "");
@@ -63,6 +66,7 @@ fn a_frozen_node_is_down_until_it_continues() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn a_frozen_daemon_disconnects_no_node() {
     use rustix::process::Signal;
     let site = Site::new();

@@ -51,6 +51,7 @@ impl Cluster {
 /// Three nodes with different addresses are connected when the Service has their pods. A pod that terminates stays
 /// connected. A pod that the Service no longer has is disconnected, and the others stay connected.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_the_pods_of_a_service() {
     let mut site = Site::new();
     site.plugins = Plugins::with(&[EPMD, K8S]);

@@ -12,6 +12,7 @@ fn wait_without_daemon(pair: &Pair) {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn a_stopped_or_killed_daemon_disconnects_no_node() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
@@ -33,6 +34,7 @@ fn a_stopped_or_killed_daemon_disconnects_no_node() {
 
 /// With `on_stop = "leave"`, a daemon that stops disconnects its node. The other nodes stay connected.
 #[test]
+#[ignore = "needs erlang"]
 fn a_daemon_can_disconnect_its_node_when_it_stops() {
     let site = Site::new();
     let [a, b, c] = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
@@ -49,6 +51,7 @@ fn a_daemon_can_disconnect_its_node_when_it_stops() {
 
 /// `on_stop` has no effect on a killed daemon.
 #[test]
+#[ignore = "needs erlang"]
 fn a_killed_daemon_never_disconnects_its_node() {
     let site = Site::new();
     let [a, b, c] = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
@@ -61,6 +64,7 @@ fn a_killed_daemon_never_disconnects_its_node() {
 /// When a reload restarts the connector, the node stays up with all connections. `on_stop` has no effect, because the
 /// daemon continues.
 #[test]
+#[ignore = "needs erlang"]
 fn a_reload_of_the_connector_disconnects_no_node() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
@@ -107,6 +111,7 @@ fn unregister(site: &Site, beam: &Beam) {
 /// A running node that the strategy no longer reports leaves the member list, but stays connected. With the defaults
 /// of OTP, to disconnect it would disconnect other nodes too. The topology lists the connection as unmanaged.
 #[test]
+#[ignore = "needs erlang"]
 fn a_running_node_stays_connected_with_otp_defaults() {
     for (arguments, option) in
         [(&[][..], ""), (&["-kernel", "connect_all", "true"], ""), (LENIENT, "disconnect_live = \"never\"")]
@@ -135,6 +140,7 @@ fn a_running_node_stays_connected_with_otp_defaults() {
 /// A running node that the strategy no longer reports is disconnected if this affects no other node, or with
 /// `disconnect_live = "always"`.
 #[test]
+#[ignore = "needs erlang"]
 fn a_running_node_is_disconnected_if_otp_keeps_the_others() {
     for (arguments, option) in
         [(LENIENT, ""), (&["-kernel", "connect_all", "false"], ""), (LENIENT, "disconnect_live = \"always\"")]
@@ -155,6 +161,7 @@ fn a_running_node_is_disconnected_if_otp_keeps_the_others() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn a_node_that_ended_leaves() {
     let site = Site::new();
     let [a, b, c] = site.trio(&[], BY_LOCAL_EPMD, "");

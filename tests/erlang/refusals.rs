@@ -8,6 +8,7 @@ use crate::doctor::Setup;
 
 /// If the node rejects the cookie of its daemon, no node is up, and the topology has the reason.
 #[test]
+#[ignore = "needs erlang"]
 fn reports_another_cookie_of_the_local_node() {
     let site = Site::new();
     let wrong = site.write_cookie("wrong", "vanilla");
@@ -20,6 +21,7 @@ fn reports_another_cookie_of_the_local_node() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reports_another_cookie_of_a_member() {
     let site = Site::new();
     let a = site.pair(A, &[], &by_epmd(&[B]), "");
@@ -32,6 +34,7 @@ fn reports_another_cookie_of_a_member() {
 /// The reason shows whether the node is not registered or epmd does not run, with the address of epmd. The Erlang node
 /// does not receive the names, because it would store them.
 #[test]
+#[ignore = "needs erlang"]
 fn distinguishes_a_missing_node_from_a_missing_epmd() {
     let site = Site::new();
     let far = "far@127.0.0.9";
@@ -55,6 +58,7 @@ fn check_unknown(beam: &Beam, names: &[&str]) {
 
 /// The port answers at none of the addresses.
 #[test]
+#[ignore = "needs erlang"]
 fn reports_a_missing_node_with_a_fixed_port() {
     let site = Site::new();
     let port = free_port().to_string();
@@ -67,6 +71,7 @@ fn reports_a_missing_node_with_a_fixed_port() {
 
 /// Erlang nodes with short names cannot connect to nodes with long names.
 #[test]
+#[ignore = "needs erlang"]
 fn refuses_a_configuration_that_mixes_short_and_long_names() {
     let site = Site::new();
     for (own, other) in [(A, "b@localhost"), ("a@localhost", B)] {
@@ -79,6 +84,7 @@ fn refuses_a_configuration_that_mixes_short_and_long_names() {
 
 /// The reason explains the problem. OTP itself would only return `false`.
 #[test]
+#[ignore = "needs erlang"]
 fn reports_a_discovered_node_with_a_short_name() {
     let site = Site::new();
     let a = site.pair(A, &[], &site.by_gossip(), "");
@@ -93,6 +99,7 @@ fn reports_a_discovered_node_with_a_short_name() {
 
 /// Until the local node starts, no node is up. A single event has the reason, and suggests `connect = "none"`.
 #[test]
+#[ignore = "needs erlang"]
 fn waits_for_the_local_node() {
     let site = Site::new();
     let host = site.host(A, &by_epmd(&[A, B]), "");
@@ -112,6 +119,7 @@ fn waits_for_the_local_node() {
 
 /// With `node = "auto"` and several nodes, the reason lists them.
 #[test]
+#[ignore = "needs erlang"]
 fn auto_chooses_no_node_if_there_are_several() {
     let site = Site::new();
     let beams = [site.beam(A, &[]), site.beam(B, &[])];
@@ -123,6 +131,7 @@ fn auto_chooses_no_node_if_there_are_several() {
 
 /// In standalone mode, a name that another node has registered at epmd is rejected until it is free.
 #[test]
+#[ignore = "needs erlang"]
 fn standalone_waits_for_its_name() {
     let site = Site::new();
     let other = site.beam(A, &[]);
@@ -136,6 +145,7 @@ fn standalone_waits_for_its_name() {
 /// `mix release` writes the cookie with mode 0644. The topology runs anyway. The log and `doctor` have a warning,
 /// which disappears when the mode is changed.
 #[test]
+#[ignore = "needs erlang"]
 fn readable_cookie_is_only_a_warning() {
     use std::{fs, os::unix::fs::PermissionsExt as _};
     let site = Site::new();

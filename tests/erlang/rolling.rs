@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{ALL, Beam, Pair, Site, by_epmd, check_no_nodedown, wait_formed};
 
 #[test]
+#[ignore = "needs erlang"]
 fn replacing_four_nodes_one_by_one_disconnects_no_other() {
     replace_all(4);
 }
@@ -72,6 +73,7 @@ fn check_lost_only(beam: &Beam, stopped: &BTreeSet<String>) {
 /// Daemons restart one by one while their nodes send messages to each other. No node loses another one, and no message
 /// is lost.
 #[test]
+#[ignore = "needs erlang"]
 fn restarting_all_daemons_loses_no_message() {
     for by_list in [true, false] {
         let site = Site::new();

@@ -12,6 +12,7 @@ use crate::host::private_directory;
 
 /// Three nodes in a configured list are connected, each by its own daemon.
 #[test]
+#[ignore = "needs erlang"]
 fn three_form_by_a_list() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "");
@@ -29,6 +30,7 @@ fn three_form_by_a_list() {
 
 /// Three nodes whose daemons receive each other's heartbeats are connected, without any list.
 #[test]
+#[ignore = "needs erlang"]
 fn three_form_by_gossip() {
     let site = Site::new();
     let trio = site.trio(&[], &site.by_gossip(), "");
@@ -40,6 +42,7 @@ fn three_form_by_gossip() {
 
 /// Three nodes that are registered at the same epmd are connected.
 #[test]
+#[ignore = "needs erlang"]
 fn three_form_by_the_local_epmd() {
     let site = Site::new();
     site.trio(&[], "strategy = \"local_epmd\"", "");
@@ -47,6 +50,7 @@ fn three_form_by_the_local_epmd() {
 
 /// Nodes on the hosts in `.hosts.erlang` are connected. Changes of the file take effect.
 #[test]
+#[ignore = "needs erlang"]
 fn two_form_by_a_hosts_file() {
     let site = Site::new();
     let home = private_directory();
@@ -66,6 +70,7 @@ fn two_form_by_a_hosts_file() {
 
 /// Nodes with `cluster-host` and nodes with libcluster form one cluster. They only have heartbeats in common.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_nodes_with_libcluster() {
     let site = Site::new();
     let libcluster = [C, "d@127.0.0.1"].map(|node| {
@@ -85,6 +90,7 @@ fn connects_nodes_with_libcluster() {
 
 /// A topology without `connect` uses the connector `erlang`, with the cookie in the home directory.
 #[test]
+#[ignore = "needs erlang"]
 fn the_default_connector_is_erlang() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
@@ -98,6 +104,7 @@ fn the_default_connector_is_erlang() {
 
 /// A release has its cookie in `RELEASE_COOKIE`. The option `epmd_port` replaces `ERL_EPMD_PORT`.
 #[test]
+#[ignore = "needs erlang"]
 fn reads_the_cookie_from_the_environment() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
@@ -116,6 +123,7 @@ fn reads_the_cookie_from_the_environment() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn a_node_killed_with_its_daemon_is_down_until_it_restarts() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
@@ -138,6 +146,7 @@ fn a_node_killed_with_its_daemon_is_down_until_it_restarts() {
 
 /// The daemon of a node has crashed. When the node restarts, the daemons of the other nodes connect it.
 #[test]
+#[ignore = "needs erlang"]
 fn a_node_restarts_without_its_daemon() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
@@ -154,6 +163,7 @@ fn a_node_restarts_without_its_daemon() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn the_daemon_connects_its_node_again_after_a_restart() {
     for by_list in [true, false] {
         let site = Site::new();
@@ -171,6 +181,7 @@ fn the_daemon_connects_its_node_again_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn a_lost_connection_is_made_again() {
     let site = Site::new();
     let trio = site.trio(LENIENT, &by_epmd(&ALL), "");
@@ -186,6 +197,7 @@ fn a_lost_connection_is_made_again() {
 
 /// With the default settings of OTP, one lost connection disconnects all three nodes. The daemons connect them again.
 #[test]
+#[ignore = "needs erlang"]
 fn a_cluster_that_otp_disconnects_is_connected_again() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "");
@@ -196,6 +208,7 @@ fn a_cluster_that_otp_disconnects_is_connected_again() {
 
 /// Hidden nodes, such as daemons and tools of operators, never become members.
 #[test]
+#[ignore = "needs erlang"]
 fn hidden_nodes_are_not_members() {
     let site = Site::new();
     let strategy = by_epmd(&[A, B]);
@@ -216,6 +229,7 @@ fn hidden_nodes_are_not_members() {
 
 /// epmd lists remote shells like nodes, but `local_epmd` ignores them.
 #[test]
+#[ignore = "needs erlang"]
 fn remote_shells_are_not_members() {
     let site = Site::new();
     let strategy = "strategy = \"local_epmd\"";
@@ -237,6 +251,7 @@ fn remote_shells_are_not_members() {
 
 /// `node = "auto"` chooses the only node that is registered at the local epmd, and ignores remote shells.
 #[test]
+#[ignore = "needs erlang"]
 fn auto_chooses_the_only_node() {
     let site = Site::new();
     let shell = site.beam("rem-9fa1-a@127.0.0.1", &["-hidden"]);
@@ -252,6 +267,7 @@ fn auto_chooses_the_only_node() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn connects_nodes_with_short_names() {
     let site = Site::new();
     let nodes = ["a@localhost", "b@localhost"];
@@ -264,6 +280,7 @@ fn connects_nodes_with_short_names() {
 
 /// With a fixed port for all nodes, epmd is not needed.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_nodes_without_epmd() {
     let site = Site::new();
     site.epmd.kill();
@@ -278,6 +295,7 @@ fn connects_nodes_without_epmd() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn connects_nodes_over_ipv6() {
     let site = Site::new();
     let nodes = ["a@::1", "b@::1"];
@@ -287,6 +305,7 @@ fn connects_nodes_over_ipv6() {
 
 /// A node that two topologies report is one member with one connection.
 #[test]
+#[ignore = "needs erlang"]
 fn two_topologies_share_a_connection() {
     let site = Site::new();
     let b = site.pair(B, &[], &site.by_gossip(), "");
@@ -308,6 +327,7 @@ fn two_topologies_share_a_connection() {
 
 /// A missing node does not delay the connections of the others.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_a_node_that_starts_later() {
     let site = Site::new();
     let pairs = [A, B].map(|node| site.pair(node, &[], &by_epmd(&ALL), ""));

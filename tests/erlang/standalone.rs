@@ -18,6 +18,7 @@ fn wait_hidden(beam: &Beam, nodes: &[&str]) {
 
 /// The daemon answers pings and is registered at epmd. It does not connect the nodes to each other.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_to_the_listed_nodes() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
@@ -33,6 +34,7 @@ fn connects_to_the_listed_nodes() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn nodes_with_libcluster_connect_to_the_daemon() {
     let site = Site::new();
     let beam = site.beam(A, &[]);
@@ -45,6 +47,7 @@ fn nodes_with_libcluster_connect_to_the_daemon() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn connects_again_after_a_lost_connection() {
     let site = Site::new();
     let mut a = site.beam(A, &[]);
@@ -61,6 +64,7 @@ fn connects_again_after_a_lost_connection() {
 
 /// A restart of epmd closes no connection.
 #[test]
+#[ignore = "needs erlang"]
 fn registers_again_after_a_restart_of_epmd() {
     let mut site = Site::new();
     let a = site.beam(A, &[]);
@@ -77,6 +81,7 @@ fn registers_again_after_a_restart_of_epmd() {
 
 /// When the daemon stops, it is no longer registered at epmd, and the nodes stay connected to each other.
 #[test]
+#[ignore = "needs erlang"]
 fn unregisters_when_it_stops() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
@@ -94,6 +99,7 @@ fn unregisters_when_it_stops() {
 
 /// A node that no strategy reports can connect to the daemon, but is not a member. The topology lists it as unmanaged.
 #[test]
+#[ignore = "needs erlang"]
 fn lists_unmanaged_connections() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
@@ -111,6 +117,7 @@ fn lists_unmanaged_connections() {
 /// The daemon and a node connect to each other at about the same time, again and again. Each time, one connection
 /// remains.
 #[test]
+#[ignore = "needs erlang"]
 fn simultaneous_connections_with_a_node_result_in_one() {
     // The connection from the node with the greater name remains, so test both orders.
     for node in [A, "z@127.0.0.1"] {
@@ -133,6 +140,7 @@ fn simultaneous_connections_with_a_node_result_in_one() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn simultaneous_connections_of_two_daemons_result_in_one() {
     let site = Site::new();
     let nodes = [M, N];
@@ -159,6 +167,7 @@ fn simultaneous_connections_of_two_daemons_result_in_one() {
 
 /// A standalone daemon connects to nodes that their own daemons connect to each other.
 #[test]
+#[ignore = "needs erlang"]
 fn works_next_to_daemons_of_the_nodes() {
     let site = Site::new();
     let pairs = [A, B].map(|node| site.pair(node, &[], &by_epmd(&[A, B]), ""));
@@ -170,6 +179,7 @@ fn works_next_to_daemons_of_the_nodes() {
 
 /// After `net_ticktime`, a frozen node is `down`. It is up again when it continues.
 #[test]
+#[ignore = "needs erlang"]
 fn a_frozen_node_is_down_until_it_continues() {
     let site = Site::new();
     let a = site.beam(A, &["-kernel", "net_ticktime", "8"]);
@@ -184,6 +194,7 @@ fn a_frozen_node_is_down_until_it_continues() {
 
 /// With a fixed port for all nodes, epmd is not needed.
 #[test]
+#[ignore = "needs erlang"]
 fn connects_without_epmd() {
     let site = Site::new();
     site.epmd.kill();

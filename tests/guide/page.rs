@@ -47,11 +47,15 @@ impl Page {
         Self { name: name.to_owned(), blocks }
     }
 
-    /// Whether a command of the page runs Cargo.
-    pub(super) fn runs_cargo(&self) -> bool {
-        let commands =
-            self.blocks.iter().filter(|block| block.language == Language::Sh && block.no_run.is_none());
-        commands.flat_map(|block| block.text.lines()).any(|line| line.starts_with("cargo "))
+    /// Whether a block of the page needs Cargo, promtool or systemd-analyze.
+    pub(super) fn needs_rare_tools(&self) -> bool {
+        self.blocks.iter().filter(|block| block.no_run.is_none()).any(|block| match block.language {
+            Language::Sh => {
+                block.text.lines().any(|line| line.starts_with("cargo ") || line.contains("promtool"))
+            }
+            Language::Yaml => block.text.starts_with("scrape_configs:"),
+            language => matches!(language, Language::PromQl | Language::Ini),
+        })
     }
 }
 

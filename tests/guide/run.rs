@@ -24,7 +24,8 @@ const TOPOLOGY: &str = "[topologies.shop]\nstrategy = \"epmd\"\nconfig = { hosts
 const PRELUDE: &str = "set -euo pipefail
 umask 002
 exec 2>&1
-PATH=$PATH:/usr/sbin:/sbin
+cp --archive --link \"$GUIDE_PREFIX\" ~/.local
+PATH=~/.local/bin:$PATH:/usr/sbin:/sbin
 ip link set lo up
 mount -t tmpfs tmpfs /run
 ";
@@ -41,7 +42,7 @@ const VERIFY: &str = "verify() {
 
 /// Runs a page in an empty directory, as root of new namespaces. Only loopback is reachable, and all processes end with
 /// the page.
-pub(super) fn page(page: &Page, plugins: &Path) -> Result<(), String> {
+pub(super) fn page(page: &Page, prefix: &Path) -> Result<(), String> {
     let directory = private_directory();
     let apart = private_directory();
     let mut script = PRELUDE.to_owned();
@@ -54,7 +55,7 @@ pub(super) fn page(page: &Page, plugins: &Path) -> Result<(), String> {
     let file = apart.path().join("page.sh");
     fs::write(&file, script).unwrap();
     let mut command = namespaced(directory.path());
-    command.arg("bash").arg(&file).env("GUIDE_PLUGINS", plugins).env("GUIDE_SOURCE", repository());
+    command.arg("bash").arg(&file).env("GUIDE_PREFIX", prefix).env("GUIDE_SOURCE", repository());
     let (code, out, errors) = outcome(&command.output().unwrap());
     if code != Some(0) {
         let lines: Vec<_> = out.lines().collect();
@@ -84,7 +85,7 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
             // Relative paths start at the configuration, so it must be in the directory of the page.
             let file = write(&format!("{node}{before}{}", block.text), "toml");
             Some(format!(
-                "cp '{0}' checked.toml\ncluster-host check --config checked.toml --plugins \"$GUIDE_PLUGINS\"\nrm checked.toml",
+                "cp '{0}' checked.toml\ncluster-host check --config checked.toml\nrm checked.toml",
                 file.display()
             ))
         }
@@ -130,7 +131,8 @@ fn namespaced(directory: &Path) -> Command {
         .env_clear()
         .env("PATH", format!("{}:{}", host.parent().unwrap().display(), variable("PATH")))
         .env("HOME", directory)
-        .env("LANG", "C.UTF-8")
+        .env("LD_LIBRARY_PATH", variable("LD_LIBRARY_PATH"))
+.env("LANG", "C.UTF-8")
         .env("ERL_AFLAGS", variable("ERL_AFLAGS"))
         .env("CARGO_HOME", tools("CARGO_HOME", ".cargo"))
         .env("RUSTUP_HOME", tools("RUSTUP_HOME", ".rustup"))

@@ -43,6 +43,7 @@ fn check_joins_and_leaves(lab: &Lab, Heartbeats { options }: &Heartbeats) {
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn three_machines_detect_joins_and_leaves() {
     run(3, |lab| check_joins_and_leaves(lab, &FEW));
 }
@@ -55,6 +56,7 @@ fn fifty_machines_detect_joins_and_leaves() {
 
 /// The heartbeat time-out is longer than the test.
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn a_node_that_stops_is_removed_before_the_heartbeat_timeout() {
     run(3, |lab| {
         let all = lab.nodes(lab.all());

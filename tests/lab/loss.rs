@@ -29,6 +29,7 @@ fn check_with_loss(lab: &Lab, options: &str, heartbeats: u64) {
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn three_machines_tolerate_packet_loss() {
     run(3, |lab| check_with_loss(lab, "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"", 100));
 }

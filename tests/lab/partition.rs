@@ -40,6 +40,7 @@ fn partition_and_heal(lab: &Lab, options: &str) {
 
 /// Two machines on one side, one on the other.
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn three_machines_recover_from_a_partition() {
     run(3, |lab| partition_and_heal(lab, "heartbeat_interval = \"500ms\"\nheartbeat_timeout = \"5s\""));
 }

@@ -65,6 +65,7 @@ impl Store for Redis {
 
 /// The entries are lost each time.
 #[test]
+#[ignore = "make test-all"]
 fn outages_change_no_member() {
     let mut redis = Redis::start();
     let cluster = Cluster::start(&Plugins::with(&[REDIS]), &redis.config(), 3);

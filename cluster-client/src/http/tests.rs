@@ -74,6 +74,7 @@ async fn problems_keep_their_type_and_help() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn rejects_the_default_socket_of_another_user() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("api.sock");
@@ -87,11 +88,10 @@ fn rejects_the_default_socket_of_another_user() {
     };
     let default = HttpClient { is_default: true, ..explicit.clone() };
     assert_eq!(default.check_owner(&path), Ok(()));
-    if rustix::process::geteuid().is_root() {
-        std::os::unix::fs::chown(&path, Some(12_345), None).unwrap();
-        assert_eq!(default.check_owner(&path).unwrap_err().kind, ErrorKind::UntrustedSocket);
-        assert_eq!(explicit.check_owner(&path), Ok(()));
-    }
+
+    std::os::unix::fs::chown(&path, Some(12_345), None).unwrap();
+    assert_eq!(default.check_owner(&path).unwrap_err().kind, ErrorKind::UntrustedSocket);
+    assert_eq!(explicit.check_owner(&path), Ok(()));
 }
 
 #[test]

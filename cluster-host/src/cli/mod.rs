@@ -96,7 +96,7 @@ enum CliCommand {
     Forget(forget::ForgetArgs),
     Hooks(hooks::HooksArgs),
     /// List strategies and connectors, or show the options of one of them
-    #[command(after_help = "Examples:\n  cluster-host strategies\n  cluster-host strategies describe gossip")]
+    #[command(after_help = "Examples:\n  cluster-host strategies\n  cluster-host strategies gossip")]
     Strategies(strategies::StrategiesArgs),
     Discover(discover::DiscoverArgs),
     /// List the plugin files, or create a new plugin
@@ -118,9 +118,8 @@ pub(super) struct RunArgs {
     /// output
     #[arg(long, conflicts_with = "config")]
     pub(super) stdio: bool,
-    /// Directory with the plugin files
-    #[arg(long, value_name = "DIR", default_value = "plugins")]
-    pub(super) plugins: PathBuf,
+    #[command(flatten)]
+    directory: plugins::DirectoryArgs,
     /// Address of the API. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     pub(super) listen: Option<ListenAddress>,

@@ -54,11 +54,11 @@ enum PluginsCommand {
     Lock(lock::LockArgs),
 }
 
-/// Option with the plugin directory.
+// Without a doc comment, which would replace the description of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct DirectoryArgs {
     /// Directory with the plugin files
-    #[arg(long, value_name = "DIR", default_value = "plugins")]
+    #[arg(long, value_name = "DIR", env = "CLUSTER_HOST_PLUGINS", default_value_os_t = default_directory())]
     pub(super) plugins: PathBuf,
 }
 
@@ -160,6 +160,14 @@ fn without_path(rejected: &RejectedPlugin) -> String {
         Some(help) => format!("{}; {help}", rejected.reason),
         None => rejected.reason.to_string(),
     }
+}
+
+/// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise `plugins` in the
+/// current directory.
+fn default_directory() -> PathBuf {
+    let installed =
+        || Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host/plugins"));
+    installed().filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
 }
 
 /// Returns the plugins of a directory and of this program. Plugin processes run this program too.

@@ -59,7 +59,7 @@ The options of a topology except `strategy` may be left out. `connect` selects t
 - `opts.deadline = "5s"` in the tables below means `opts = { deadline = "5s" }`. A separate table works too.
 - [Reloading the configuration](reload.md) describes what each change does while the daemon runs.
 
-`cluster-host strategies describe NAME` prints the options of any plugin. `cluster-host config-reference --plugins DIR` prints this page for
+`cluster-host strategies NAME` prints the options of any plugin. `cluster-host config-reference --plugins DIR` prints this page for
 your plugin directory.
 "#;
 

@@ -41,7 +41,10 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for warning in &reload.warnings {
         writeln!(out, "warning: {}", plain(warning))?;
     }
-    let mut is_empty = true;
+    for change in &reload.plugin_files {
+        writeln!(out, "{}", plain(change))?;
+    }
+    let mut is_empty = reload.plugin_files.is_empty();
     for word in ["added", "changed", "restarted", "adjusted", "removed"] {
         for name in reload.topologies.get(word).into_iter().flatten() {
             is_empty = false;
@@ -108,7 +111,7 @@ mod tests {
     #[test]
     fn prints_changes_and_the_nodes_that_join_and_leave() {
         check(
-            r#"{"dry_run":false,"topologies":{"added":["b"],"removed":["a"],"unchanged":["c","d"]},"warnings":["f:1: odd"],"hooks":{},"previews":{}}"#,
+            r#"{"dry_run":false,"topologies":{"added":["b"],"removed":["a"],"unchanged":["c","d"]},"warnings":["f:1: odd"],"hooks":{},"plugin_files":[],"previews":{}}"#,
             &expect![[r#"
                 warning: f:1: odd
                 added      b
@@ -117,7 +120,7 @@ mod tests {
             "#]],
         );
         check(
-            r#"{"dry_run":true,"topologies":{"changed":["a","b","c"],"removed":["d"],"unchanged":[]},"warnings":[],"hooks":{},"previews":{
+            r#"{"dry_run":true,"topologies":{"changed":["a","b","c"],"removed":["d"],"unchanged":[]},"warnings":[],"hooks":{},"plugin_files":[],"previews":{
                 "a":{"joins":["x@h"],"leaves":["y@h"],"partial":false,"error":null},
                 "b":{"joins":[],"leaves":[],"partial":true,"error":null},
                 "c":{"joins":[],"leaves":[],"partial":false,"error":"no view within 10 s: 403"},
@@ -136,7 +139,7 @@ mod tests {
             "#]],
         );
         check(
-            r#"{"dry_run":true,"topologies":{"unchanged":["a"]},"warnings":[],"hooks":{},"previews":{}}"#,
+            r#"{"dry_run":true,"topologies":{"unchanged":["a"]},"warnings":[],"hooks":{},"plugin_files":[],"previews":{}}"#,
             &expect![[r#"
                 no changes
             "#]],

@@ -67,7 +67,7 @@ struct Prepared {
 /// Reads the configuration, finds the plugins and opens the sockets. Errors that prevent the start are returned here.
 fn prepare(args: &RunArgs) -> anyhow::Result<Prepared> {
     let start = args.stdio.then(stdio::read_start).transpose()?;
-    let mut registry = plugins::registry(&args.plugins)?;
+    let mut registry = plugins::registry(&args.directory.plugins)?;
     let (loaded, resumed) = match (start, &args.config) {
         (Some(StartMessage { config, incarnation, members }), _) => {
             (config::check_json(config, &mut registry), Some((incarnation, members)))

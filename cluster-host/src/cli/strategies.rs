@@ -1,10 +1,6 @@
 //! `cluster-host strategies`: lists the available strategies and connectors, and describes their options.
 
-use std::{
-    io::Write,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::{Context as _, Result};
 use cluster_plugin::{LookupError, LookupErrorCause, Registry, Source, open_plugin};
@@ -17,23 +13,13 @@ use crate::config::IsolationConfig;
 /// Lists the strategies and connectors that plugins offer, or describes one of them.
 #[derive(Debug, Clone, clap::Args)]
 pub struct StrategiesArgs {
-    /// Directory with the plugin files
-    #[arg(long, value_name = "DIR", default_value = "plugins", global = true)]
-    plugins: PathBuf,
-    /// Print one JSON object.
-    #[arg(long, global = true)]
+    /// Strategy or connector whose options are shown
+    name: Option<String>,
+    #[command(flatten)]
+    directory: DirectoryArgs,
+    /// Print JSON
+    #[arg(long)]
     json: bool,
-    #[command(subcommand)]
-    command: Option<StrategiesCommand>,
-}
-
-#[derive(Debug, Clone, clap::Subcommand)]
-enum StrategiesCommand {
-    /// Show the options of a strategy or a connector
-    Describe {
-        /// Name of the strategy or the connector
-        name: String,
-    },
 }
 
 #[derive(Serialize)]
@@ -78,10 +64,10 @@ struct OfferRow<'a> {
 /// # Errors
 /// The directory cannot be read, the plugin cannot be loaded, or `out` cannot be written.
 pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let registry = DirectoryArgs { plugins: args.plugins.clone() }.scan()?;
-    match &args.command {
+    let registry = args.directory.scan()?;
+    match &args.name {
         None => list(&registry, args.json, out),
-        Some(StrategiesCommand::Describe { name }) => describe(&registry, name, args.json, out),
+        Some(name) => describe(&registry, name, args.json, out),
     }
 }
 

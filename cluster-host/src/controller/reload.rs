@@ -15,7 +15,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{EventLog, NodeName, TopologyName};
-use cluster_plugin::{Registry, signature_path};
+use cluster_plugin::{PluginFile, Registry, Source, signature_path};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
@@ -51,7 +51,7 @@ struct LastSeen {
     read: Fingerprint,
 }
 
-/// Metadata of all files that a reload reads. It differs if one of them has changed.
+/// Metadata of all files that a reload reads. It differs if the content or the permissions of a file have changed.
 #[derive(Debug, PartialEq, Eq)]
 struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
@@ -74,6 +74,8 @@ struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 pub struct Reloaded {
     /// Changed topologies and hooks.
     pub changes: ConfigDiff,
+    /// One message for each file of the plugin directory that was added, replaced, rejected or removed.
+    pub plugin_files: Vec<String>,
     /// Problems of the configuration that are not errors.
     pub warnings: Vec<String>,
     /// Result of a dry run for each topology whose strategy changes.
@@ -164,8 +166,9 @@ impl ConfigReloader {
             self.meters.plugins(&registry);
             let ValidatedConfig { desired, warnings } = checked?;
             let changes = send_command(commands, |answer| Command::Apply(desired, answer)).await?;
+            let plugin_files = file_changes(&seen.registry, &registry);
             seen.registry = Arc::new(registry);
-            Ok(Reloaded { changes, warnings, previews: BTreeMap::new() })
+            Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
         let outcome = applied.await;
         self.meters.reloaded(outcome.is_ok());
@@ -189,12 +192,12 @@ impl ConfigReloader {
         local: Option<NodeName>,
     ) -> Result<Reloaded, ReloadError> {
         let registry = Arc::clone(&self.seen.lock().await.registry);
-        let (_, checked) = self.check(&registry).await?;
+        let (scanned, checked) = self.check(&registry).await?;
         let ValidatedConfig { desired, warnings } = checked?;
         let compared = Arc::clone(&desired);
         let changes = send_command(commands, |answer| Command::Compare(compared, answer)).await?;
         let previews = dry_run(&desired, &changes, log, local.as_ref()).await;
-        Ok(Reloaded { changes, warnings, previews })
+        Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
     }
 
     /// Scans the plugin directory again, and checks the configuration with these plugins.
@@ -223,6 +226,34 @@ fn check(path: &Path, registry: &mut Registry) -> Result<ValidatedConfig, Reload
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
     let desired = Arc::new(DesiredState::new(loaded.config, registry)?);
     Ok(ValidatedConfig { desired, warnings })
+}
+
+/// Describes how the plugin files differ between two scans.
+fn file_changes(old: &Registry, new: &Registry) -> Vec<String> {
+    let identity = |file: &PluginFile| match &file.result {
+        Ok(plugin) => Ok(Source::File(plugin).code_id()),
+        Err(rejected) => Err(rejected.reason.to_string()),
+    };
+    let mut known: BTreeMap<_, _> = old.files().iter().map(|file| (&file.path, identity(file))).collect();
+    let mut changes = Vec::new();
+    for file in new.files() {
+        let path = file.path.display();
+        changes.push(match (known.remove(&file.path), &file.result) {
+            (Some(before), _) if before == identity(file) => continue,
+            (_, Err(rejected)) => {
+                let help = rejected.help().map(|help| format!("; {help}")).unwrap_or_default();
+                format!("plugin file {path} rejected ({}{help})", rejected.reason)
+            }
+            (before, Ok(plugin)) => {
+                let names: Vec<_> =
+                    plugin.manifest.exports.iter().map(|export| export.name.as_str()).collect();
+                let change = if matches!(before, Some(Ok(_))) { "replaced" } else { "added" };
+                format!("plugin file {path} {change} ({})", names.join(", "))
+            }
+        });
+    }
+    changes.extend(known.keys().map(|path| format!("plugin file {} removed", path.display())));
+    changes
 }
 
 pub(crate) async fn send_command(
@@ -270,7 +301,7 @@ impl Fingerprint {
         let entries = directory.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
         let with_metadata = |path: PathBuf| {
             let metadata = fs::metadata(&path).ok()?;
-            Some((path, (metadata.ino(), metadata.len(), metadata.mtime(), metadata.mtime_nsec())))
+            Some((path, (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())))
         };
         Self(files.chain(entries.take(FILES_MAX)).filter_map(with_metadata).collect())
     }
@@ -279,7 +310,8 @@ impl Fingerprint {
 impl fmt::Display for Reloaded {
     /// Writes the changes as one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut is_first = true;
+        f.write_str(&self.plugin_files.join("; "))?;
+        let mut is_first = self.plugin_files.is_empty();
         let is_shown = |(label, names): &(&str, &[TopologyName])| *label != UNCHANGED && !names.is_empty();
         for (label, names) in self.changes.lists().into_iter().filter(is_shown) {
             let names: Vec<_> = names.iter().map(TopologyName::as_str).collect();

@@ -229,14 +229,12 @@ fn rejects_files_that_other_users_can_write_to() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn rejects_files_and_directories_of_other_users() {
     let directory = protected_directory();
     let path = directory.path().join("x.so");
     write(&path, &plugin());
-    // Only root can do this, and not in a user namespace.
-    if chown(&path, Some(1234), None).is_err() {
-        return;
-    }
+    chown(&path, Some(1234), None).unwrap();
     let line = "belongs to uid 1234, but cluster-host runs as uid 0; if you trust it, run chown 0 FILE";
     assert_eq!(rejection(&path), line);
     chown(&path, Some(0), None).unwrap();

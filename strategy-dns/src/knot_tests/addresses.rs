@@ -7,6 +7,7 @@ use crate::{Dns, KubernetesDns};
 
 /// The nodes have the names of libcluster, and their address.
 #[test]
+#[ignore = "needs knotd"]
 fn finds_changes_of_addresses() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let topology =
@@ -24,6 +25,7 @@ fn finds_changes_of_addresses() {
 
 /// Such a response is not a failure.
 #[test]
+#[ignore = "needs knotd"]
 fn a_name_without_addresses_has_no_nodes() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2\napi 60 TXT here")]);
     let topology =
@@ -45,6 +47,7 @@ fn a_name_without_addresses_has_no_nodes() {
 
 /// A partial list removes no node.
 #[test]
+#[ignore = "needs knotd"]
 fn without_prune_all_lists_are_partial() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let options = json!({ "query": "api.example", "node_basename": "app", "prune": false });
@@ -56,6 +59,7 @@ fn without_prune_all_lists_are_partial() {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn looks_up_only_the_configured_family() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2\napi 60 AAAA fd00::2")]);
     let start = |family| {
@@ -70,6 +74,7 @@ fn looks_up_only_the_configured_family() {
 
 /// The target can be in another zone, without its records in the first response.
 #[test]
+#[ignore = "needs knotd"]
 fn follows_aliases() {
     let example = "api 60 CNAME b\nb 60 CNAME real\nreal 60 A 127.0.0.2\nfar 60 CNAME api.other.\nempty 60 CNAME text\ntext 60 TXT x";
     let knot = Knot::start(&[("example.", example), ("other.", "api 60 CNAME real\nreal 60 A 127.0.0.3")]);
@@ -85,6 +90,7 @@ fn follows_aliases() {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn each_of_several_names_has_its_own_list() {
     let knot = Knot::start(&[("example.", "a 60 A 127.0.0.2\nb 60 A 127.0.0.3\nb 60 A 127.0.0.2")]);
     let query = json!(["a.example", "b.example", "A.example"]);

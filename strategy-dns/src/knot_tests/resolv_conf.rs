@@ -15,6 +15,7 @@ fn start(file: &Path, query: &str) -> Topology {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn applies_the_search_list_and_ndots() {
     let knot = Knot::start(&[
         ("a.example.", "api.x 60 A 127.0.0.2"),
@@ -37,6 +38,7 @@ fn applies_the_search_list_and_ndots() {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn the_search_ends_after_a_failure() {
     let knot = Knot::start(&[("b.example.", "api 60 A 127.0.0.3")]);
     let scratch = tempfile::tempdir().unwrap();
@@ -49,6 +51,7 @@ fn the_search_ends_after_a_failure() {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn uses_a_changed_file_and_reports_an_invalid_one() {
     let first = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let second = Knot::start(&[("example.", "api 60 A 127.0.0.3")]);

@@ -10,6 +10,7 @@ const ZONE: &str = "cluster.local.";
 /// Several ports of a target are one node. The nodes have the names of libcluster, and the addresses that the server
 /// added.
 #[test]
+#[ignore = "needs knotd"]
 fn finds_changes_of_pods() {
     let records = "app.prod.svc 60 SRV 0 50 4369 app-0.app.prod.svc\napp.prod.svc 60 SRV 0 50 9100 app-0.app.prod.svc\n\
                    app-0.app.prod.svc 60 A 10.0.0.7";
@@ -35,6 +36,7 @@ fn finds_changes_of_pods() {
 }
 
 #[test]
+#[ignore = "needs knotd"]
 fn uses_the_option_cluster_domain() {
     let knot = Knot::start(&[("k8s.example.", "app.prod.svc 60 SRV 0 50 4369 app-0.app.prod.svc")]);
     let options = json!({ "service": "app", "namespace": "prod", "application_name": "shop", "cluster_domain": "k8s.example" });

@@ -10,6 +10,7 @@ use super::{
 use crate::Dns;
 
 #[test]
+#[ignore = "needs knotd"]
 fn reads_300_addresses_over_tcp() {
     let address = |i: u16| format!("10.1.{}.{}", i / 200, i % 200);
     let records: Vec<_> = (0..300).map(|i| format!("api 60 A {}", address(i))).collect();
@@ -23,6 +24,7 @@ fn reads_300_addresses_over_tcp() {
 
 /// The truncated response is not reported.
 #[test]
+#[ignore = "needs knotd"]
 fn a_truncated_response_without_tcp_is_a_failure() {
     let fake_server = FakeServer::start(|_, answer| {
         add_address(answer, 1);

@@ -45,7 +45,7 @@ fn secrets_are_one_or_a_list() {
     assert_eq!(secrets(json!([{ "file": "/run/secrets/gossip" }, { "env": "OLD" }])).len(), 2);
 }
 
-/// `strategies describe` shows each option with its meaning and its default.
+/// `strategies NAME` shows each option with its meaning and its default.
 #[test]
 fn options_are_described() {
     let schema = cluster_sdk::schemars::schema_for!(Config);

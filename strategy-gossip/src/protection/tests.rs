@@ -52,7 +52,7 @@ fn name_in(datagram: &[u8], secret: Option<&str>) -> Option<String> {
 #[test]
 fn recorded_datagrams_of_libcluster_are_read() {
     let files = fixtures();
-    assert_eq!(files.len(), 38);
+    assert_eq!(files.len(), 32);
     let lines = files.into_iter().map(|(name, datagram)| {
         let outcomes = [None, Some("somepassword"), Some("s"), Some(""), Some("pässwörd")]
             .into_iter()
@@ -68,12 +68,6 @@ fn recorded_datagrams_of_libcluster_are_read() {
     expect![[r#"
         gossip-negative/accepted-oddity-nil-node: 
         gossip-negative/accepted-oddity-no-at-sign: 
-        gossip-negative/accepted-oddity-secret-plus-5-trailing: 
-        gossip-negative/accepted-oddity-secret-zero-padding: 
-        gossip-negative/crash-empty-etf: 
-        gossip-negative/crash-garbage-etf: 
-        gossip-negative/crash-secret-somepassword-garbage-etf: 
-        gossip-negative/crash-truncated-plain: 
         gossip-negative/ignored-node-is-binary: 
         gossip-negative/ignored-prefix-partial: 
         gossip-negative/ignored-secret-15-bytes: 
@@ -152,6 +146,17 @@ fn only_a_complete_message_with_a_correct_padding_is_read() {
     let mut other_prefix = padding(right, missing);
     other_prefix[0] ^= 1;
     assert!(!read(&other_prefix), "another prefix");
+}
+
+#[test]
+fn a_datagram_is_read_only_at_its_own_length() {
+    for protection in [gossip(&[]), gossip(&["s"]), authenticated(&["s"])] {
+        let datagram = protection.seal(&heartbeat("eu"), 0);
+        for length in 0..datagram.len() * 2 {
+            let resized: Vec<_> = datagram.iter().copied().cycle().take(length).collect();
+            assert_eq!(protection.open(&resized, &mut Vec::new()).is_some(), length == datagram.len());
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,6 @@
 //!
 //! There is no controller, so the scenarios create the EndpointSlices and the status of pods themselves.
 
-pub(crate) mod binaries;
 pub(crate) mod command;
 pub(crate) mod process;
 
@@ -19,7 +18,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::free_port;
 
-pub(crate) use self::binaries::Binaries;
 use self::{
     command::{Layout, Ports},
     process::Process,
@@ -34,7 +32,6 @@ const ETCD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Running server.
 pub(crate) struct Real {
-    binaries: Binaries,
     layout: Layout,
     // The order matters: the server ends before etcd, and the files are deleted last.
     api_server: RefCell<Process>,
@@ -44,7 +41,7 @@ pub(crate) struct Real {
 
 impl Real {
     /// Starts both processes. They are not ready yet.
-    pub(crate) fn start(binaries: &Binaries) -> Self {
+    pub(crate) fn start() -> Self {
         let directory = TempDir::new().unwrap();
         let layout = Layout {
             directory: directory.path().to_owned(),
@@ -53,18 +50,12 @@ impl Real {
             ports: Ports { etcd_client: free_port(), etcd_peer: free_port(), api_server: free_port() },
         };
         fs::write(&layout.tokens, command::tokens(&USERS)).unwrap();
-        let help = Command::new(&binaries.etcd).arg("--help").output().unwrap();
+        let help = Command::new("etcd").arg("--help").output().unwrap();
         let help = [help.stdout, help.stderr].concat();
         let may_skip_fsync = String::from_utf8_lossy(&help).contains("unsafe-no-fsync");
-        let etcd = Process::start("etcd", &binaries.etcd, &layout.etcd(may_skip_fsync), directory.path());
-        let api_server = run(binaries, &layout);
-        Self {
-            binaries: binaries.clone(),
-            layout,
-            api_server: RefCell::new(api_server),
-            _etcd: etcd,
-            _directory: directory,
-        }
+        let etcd = Process::start("etcd", "etcd".as_ref(), &layout.etcd(may_skip_fsync), directory.path());
+        let api_server = run(&layout);
+        Self { layout, api_server: RefCell::new(api_server), _etcd: etcd, _directory: directory }
     }
 
     /// Sends a request to the JSON gateway of etcd.
@@ -89,7 +80,7 @@ impl Server for Real {
 
     fn start_again(&self) {
         self.kill();
-        self.api_server.replace(run(&self.binaries, &self.layout));
+        self.api_server.replace(run(&self.layout));
     }
 
     fn pause(&self) {
@@ -109,8 +100,8 @@ impl Server for Real {
     }
 }
 
-fn run(binaries: &Binaries, layout: &Layout) -> Process {
-    Process::start("kube-apiserver", &binaries.api_server, &layout.api_server(), &layout.directory)
+fn run(layout: &Layout) -> Process {
+    Process::start("kube-apiserver", "kube-apiserver".as_ref(), &layout.api_server(), &layout.directory)
 }
 
 /// Sends JSON over plain HTTP, and returns the JSON of the response.

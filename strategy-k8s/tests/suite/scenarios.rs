@@ -7,16 +7,27 @@ mod outages;
 use serde_json::Value;
 use test_apiserver::objects::{Endpoint, Slice, slice};
 
-use crate::cluster::Cluster;
-
-/// Scenario. It panics if an expectation is wrong.
-pub(crate) type Scenario = fn(&Cluster);
-
-/// Names each scenario after its function.
+/// Defines two tests for each scenario, one with each server.
 macro_rules! table {
     ($($module:ident { $($name:ident),* $(,)? })*) => {
-        /// All scenarios with their names.
-        pub(crate) const ALL: &[(&str, Scenario)] = &[$($((stringify!($name), $module::$name)),*),*];
+        mod fake {
+            $($(
+                #[test]
+                fn $name() {
+                    super::$module::$name(&crate::cluster::Cluster::new(crate::fake::Fake::start()));
+                }
+            )*)*
+        }
+
+        mod real {
+            $($(
+                #[test]
+                #[ignore = "make test-real"]
+                fn $name() {
+                    super::$module::$name(&crate::cluster::Cluster::new(crate::real::Real::start()));
+                }
+            )*)*
+        }
     };
 }
 

@@ -62,6 +62,7 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
@@ -85,6 +86,7 @@ fn notifications_report_new_nodes_and_those_that_leave() {
 
 /// PgBouncer in transaction mode delivers no notifications.
 #[test]
+#[ignore = "make test-all"]
 fn changes_are_found_behind_pgbouncer() {
     let server = Postgres::start();
     let pgbouncer = PgBouncer::start(&server);
@@ -101,6 +103,7 @@ fn changes_are_found_behind_pgbouncer() {
 
 /// Another node sees each deletion as silence, which the next heartbeat ends.
 #[test]
+#[ignore = "make test-all"]
 fn the_table_is_created_again() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "table": "ops.nodes" });
@@ -120,6 +123,7 @@ fn the_table_is_created_again() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_missing_right_is_reported() {
     let server = Postgres::start();
     server.run("CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
@@ -129,6 +133,7 @@ fn a_missing_right_is_reported() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn certificates_and_passwords_are_verified() {
     let mut server = Postgres::start();
     let (authority, files) = (Authority::generate(), tempfile::tempdir().unwrap());
@@ -184,6 +189,7 @@ fn certificates_and_passwords_are_verified() {
 
 /// `psql` is a node with `libcluster_postgres`: it notifies unquoted, and listens quoted.
 #[test]
+#[ignore = "make test-all"]
 fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "channel_name": "My_Cookie" });
@@ -199,6 +205,7 @@ fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
 
 /// The second host is used while the first one refuses connections, does not answer, or is read-only.
 #[test]
+#[ignore = "make test-all"]
 fn another_host_takes_over() {
     let (mut first, second) = (Postgres::start(), Postgres::start());
     let hosts = format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", first.port, second.port);
@@ -214,6 +221,7 @@ fn another_host_takes_over() {
 
 /// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks them.
 #[test]
+#[ignore = "make test-all"]
 fn an_expired_entry_is_found_when_it_is_renewed() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });

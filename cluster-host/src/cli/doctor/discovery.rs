@@ -65,9 +65,8 @@ impl Discovery<'_> {
             return None;
         }
         let strategy = self.strategy;
-        let select = format!(
-            "change its config so that it selects your nodes: cluster-host strategies describe {strategy}"
-        );
+        let select =
+            format!("change its config so that it selects your nodes: cluster-host strategies {strategy}");
         let reason = self.reason();
         let details = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         let fix = reason.and_then(Reason::help).map_or(select, str::to_owned);
@@ -136,8 +135,7 @@ impl Discovery<'_> {
     }
 
     fn fix(&self, reason: &Reason) -> String {
-        let check_options =
-            || format!("check its options: cluster-host strategies describe {}", self.strategy);
+        let check_options = || format!("check its options: cluster-host strategies {}", self.strategy);
         reason.help().map_or_else(check_options, str::to_owned)
     }
 }

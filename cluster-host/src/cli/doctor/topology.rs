@@ -158,7 +158,7 @@ impl TopologyCheck<'_> {
         let result = match result {
             Ok(result) => result,
             Err(error) => {
-                let fix = format!("check its options: cluster-host strategies describe {}", strategy.name);
+                let fix = format!("check its options: cluster-host strategies {}", strategy.name);
                 report.add(Phase::Discovery, subject, Check::fail("discovery", error.to_string(), fix));
                 return Nodes::new();
             }

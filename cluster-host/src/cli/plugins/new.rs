@@ -126,8 +126,8 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let library = crate_name.replace('-', "_");
     let file = format!("lib{library}.so");
     let attempt = match kind.config {
-        Some(config) => format!("cluster-host discover {} --config '{config}'", args.name),
-        None => format!("cluster-host strategies describe {}", args.name),
+        Some(config) => format!("cluster-host discover {} --plugins plugins --config '{config}'", args.name),
+        None => format!("cluster-host strategies {} --plugins plugins", args.name),
     };
     let values = [
         ("@CRATE@", crate_name.as_str()),

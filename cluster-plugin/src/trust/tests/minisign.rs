@@ -26,6 +26,7 @@ fn minisign(arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs minisign"]
 fn loads_plugins_that_a_trusted_key_signed() {
     let fixture = Fixture::new();
     let (old, new, other) =
@@ -48,6 +49,7 @@ fn loads_plugins_that_a_trusted_key_signed() {
 }
 
 #[test]
+#[ignore = "needs minisign"]
 fn rejects_invalid_signatures() {
     let fixture = Fixture::new();
     let key = fixture.create_key("key");
@@ -73,6 +75,7 @@ fn rejects_invalid_signatures() {
 }
 
 #[test]
+#[ignore = "needs minisign"]
 fn a_trusted_key_must_have_signed_the_lock_file() {
     let fixture = Fixture::new();
     let (key, _) = (fixture.create_key("key"), fixture.create_key("other"));
@@ -98,6 +101,7 @@ fn a_trusted_key_must_have_signed_the_lock_file() {
 }
 
 #[test]
+#[ignore = "needs minisign"]
 fn a_signature_does_not_replace_an_entry_of_the_lock_file() {
     let fixture = Fixture::new();
     let key = fixture.create_key("key");

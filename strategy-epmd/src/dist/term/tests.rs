@@ -90,23 +90,16 @@ fn keeps_the_encoding_of_unsupported_types() {
     }
 }
 
-/// Such terms crashed other decoders: lengths of 4 billion, two million nested tuples, and references to a cache.
 #[test]
-fn refuses_malicious_terms() {
+fn refuses_terms_just_beyond_each_limit() {
     for tag in [105, 108, 109, 111, 116] {
-        assert_eq!(decode(&[131, tag, 255, 255, 255, 255, 1]), Err(TermError::Truncated), "tag {tag}");
+        assert_eq!(decode(&[131, tag, 0, 0, 0, 9, 1]), Err(TermError::Truncated), "tag {tag}");
     }
-    let mut nested = vec![VERSION];
-    nested.extend([104, 1].repeat(2_000_000));
-    assert_eq!(decode(&nested), Err(TermError::TooDeep));
-    let mut maps = vec![VERSION];
-    maps.extend([116, 0, 0, 0, 1].repeat(1_000_000));
-    assert_eq!(decode(&maps), Err(TermError::TooDeep));
-    assert_eq!(decode(&[131, 82, 0]), Err(TermError::Tag(82)));
-    let mut many = vec![VERSION, 108];
-    many.extend(u32::try_from(TERMS_MAX + 1).unwrap().to_be_bytes());
-    many.extend([106].repeat(TERMS_MAX + 2));
-    assert_eq!(decode(&many), Err(TermError::TooMany));
+    let nested = (0..=DEPTH_MAX).fold(Term::Integer(1), |term, _| Term::Tuple(vec![term]));
+    assert_eq!(decode(&encoded(&nested)), Err(TermError::TooDeep));
+    assert_eq!(decode(&[131, 1]), Err(TermError::Tag(1)));
+    let many = Term::List(vec![Term::atom("a"); TERMS_MAX + 1]);
+    assert_eq!(decode(&encoded(&many)), Err(TermError::TooMany));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::epmd::testing::{REGISTERED_PORT, RealEpmd, TIMEOUT};
 
 /// This test uses a real epmd.
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn registers_and_finds_nodes() {
     let epmd = RealEpmd::start();
     assert_eq!(epmd.client().names(TIMEOUT).await.unwrap(), []);
@@ -37,6 +38,7 @@ async fn registers_and_finds_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn errors_name_the_node_and_the_address() {
     let epmd = RealEpmd::start();
     let at = format!("127.0.0.1:{}", epmd.port);
@@ -66,6 +68,7 @@ async fn errors_name_the_node_and_the_address() {
 
 /// If the name has several addresses, one response is enough.
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn resolves_the_name_of_the_host() {
     let epmd = RealEpmd::start();
     let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
@@ -76,6 +79,7 @@ async fn resolves_the_name_of_the_host() {
 }
 
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn detects_the_end_of_epmd() {
     let epmd = RealEpmd::start();
     let mut app = epmd.register("app", NodeKind::Visible).await.unwrap();

@@ -76,6 +76,7 @@ fn shortens_many_errors() {
 
 /// The file is created, changed, made invalid and corrected. The reason contains its path, and the known nodes stay.
 #[test]
+#[ignore = "needs erlang"]
 fn reads_the_file_again_in_each_round() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let epmd = RealEpmd::start();

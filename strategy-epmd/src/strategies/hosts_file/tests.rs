@@ -55,6 +55,7 @@ fn reports_syntax_errors() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn reads_the_file_like_otp() {
     let text = "% comment\n'db1.example'. db2.\n\n'fd00::1'.%x\n'quo\\'ted'.\n";
     let directory = TempDir::new().unwrap();
@@ -108,6 +109,7 @@ fn uses_the_first_directory_with_the_file() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn finds_the_root_of_a_release() {
     let directory = TempDir::new().unwrap();
     let bin = directory.path().join("erts-13.1/bin");

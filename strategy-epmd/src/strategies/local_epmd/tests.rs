@@ -24,6 +24,7 @@ fn runtime() -> Runtime {
 /// Hidden nodes and shells are ignored. While epmd does not run, nothing is reported, and the topology shows the
 /// reason.
 #[test]
+#[ignore = "needs erlang"]
 fn follows_the_nodes_at_epmd() {
     let runtime = runtime();
     let epmd = RealEpmd::start();
@@ -50,6 +51,7 @@ fn follows_the_nodes_at_epmd() {
 }
 
 #[test]
+#[ignore = "needs erlang"]
 fn uses_the_configured_host() {
     let runtime = runtime();
     let epmd = RealEpmd::start();

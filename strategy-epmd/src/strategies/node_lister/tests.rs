@@ -22,6 +22,7 @@ fn names(nodes: &[Node]) -> Vec<&str> {
 /// The real epmd has more nodes than are queried at the same time. Hidden nodes, shells and nodes with an invalid name
 /// are ignored.
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn lists_visible_nodes() {
     let epmd = RealEpmd::start();
     let mut registered = Vec::new();
@@ -44,6 +45,7 @@ fn beam(epmd: &RealEpmd, arguments: &[&str]) -> Process {
 
 /// The nodes are real BEAM nodes.
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn lists_visible_beam_nodes() {
     let epmd = RealEpmd::start();
     let app = beam(&epmd, &["-name", "app@127.0.0.1"]);

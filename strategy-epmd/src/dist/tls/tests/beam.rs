@@ -141,6 +141,7 @@ fn verify_peer(pki: &Pki, certfile: &str) -> String {
 
 /// Covers the default versions of the BEAM node, and TLS 1.3. A missing certificate and one of another CA are refused.
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn both_nodes_verify_certificates() {
     let (pki, other_pki) = (Pki::new(), Pki::named("other"));
     let certfile = issue(&pki);
@@ -170,6 +171,7 @@ async fn both_nodes_verify_certificates() {
 }
 
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn no_certificates_are_necessary_without_verification() {
     let pki = Pki::new();
     let beam = Beam::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])), "ok.");
@@ -177,6 +179,7 @@ async fn no_certificates_are_necessary_without_verification() {
 }
 
 #[tokio::test]
+#[ignore = "needs erlang"]
 async fn accepts_the_connection_of_a_beam_node() {
     let pki = Pki::new();
     let certfile = issue(&pki);
