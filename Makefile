@@ -74,8 +74,15 @@ lint: ## Check the format, the wording, Clippy, the documentation and the licenc
 test-long: setup-test-all ## Run tests that take long, or need servers, a browser or other unusual tools
 	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable
 
+# The servers run in namespaces, where they reach no network, and end with the tests.
+.PHONY: test-real
+test-real: setup-tests ## Run tests with real Kubernetes, CoreDNS, Consul and Nomad. Needs micromamba
+	scripts/setup-tests.sh real
+	$(CARGO) fetch --locked
+	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real
+
 .PHONY: test-all
-test-all: test lint test-long sim ## Run test, lint, test-long, sim, and the tests of the Debian package
+test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real, sim, and the tests of the Debian package
 	scripts/test.sh dist-test
 
 .PHONY: test-doc
@@ -142,8 +149,7 @@ debug:
 define mix-test
 	cd "$(1)"; \
 	mix format --check-formatted; \
-	unshare --user --map-root-user --net --mount --pid --fork --kill-child --mount-proc -- \
-	    bash -c 'PATH=$$PATH:/usr/sbin:/sbin; ip link set lo up; mix test'
+	"$(CURDIR)/scripts/isolated.sh" mix test
 endef
 
 .PHONY: test-elixir

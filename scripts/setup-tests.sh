@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Provides the Debian packages that a set of tests needs:
+# Provides the packages that a set of tests needs:
 #
 #     scripts/setup-tests.sh                     for `make test`: unpacks missing tools below target/, without root
+#     scripts/setup-tests.sh real                for `make test-real`: installs servers of conda-forge below target/
 #     scripts/setup-tests.sh all|faults|fuzz     for the other sets: installs missing packages, with root or sudo
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -54,6 +55,21 @@ install_packages() {
     done
 }
 
+# NAME PACKAGE...: creates the environment target/real/NAME with packages of conda-forge, unless it already has them.
+conda_environment() {
+    local prefix=${tools%/*}/real/$1
+    shift
+    [[ ! -e $prefix/packages || $(<"$prefix/packages") != "$*" ]] || return 0
+    if ! has micromamba; then
+        echo "error: make test-real needs micromamba; see https://mamba.readthedocs.io for its installation" >&2
+        exit 1
+    fi
+    rm -rf "$prefix"
+    micromamba create --quiet --yes --root-prefix "${prefix%/*}/.cache" --prefix "$prefix" --override-channels \
+        --channel conda-forge "$@"
+    echo "$*" >"$prefix/packages"
+}
+
 case ${1:-test} in
 test)
     missing=()
@@ -70,7 +86,8 @@ all)
     install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server \
         man-db fish zsh systemd systemd-container dpkg-dev binutils lintian python3-venv rustc-web
     ;;
+real) conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3 ;;
 faults) install_packages libfaketime postgresql ;;
 fuzz) install_packages g++ python3 ;;
-*) echo "error: $1 is not a set of tests; use all, faults or fuzz" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, faults or fuzz" >&2 && exit 2 ;;
 esac
