@@ -61,21 +61,26 @@ marks() {
 
 # SET: runs the Rust tests of a set, or those of `make test`.
 rust_tests() {
-    local marks name mark options=(--exact) runner=(test --tests)
+    local marks name mark others=() skips=() ignored=--include-ignored
     # This also builds the examples, which some tests run.
     "$cargo" test --no-run 2>&1 | sed '/^ *Executable /d'
     marks=$(marks)
     while read -r name mark; do
         case $mark in
         "make $1") ;;
-        make\ *) options+=(--skip "$name") ;;
-        needs\ *) [[ -z $1 ]] && can_run "${mark#needs }" || options+=(--skip "$name") ;;
+        make\ *) others+=("$name") ;;
+        needs\ *) [[ -z $1 ]] && can_run "${mark#needs }" || others+=("$name") ;;
         *) echo "error: no set runs the test $name; see CONTRIBUTING.md for the marks of tests" >&2 && exit 2 ;;
         esac
     done <<<"$marks"
-    [[ -z $1 ]] && options+=(--include-ignored) || options+=(--ignored)
-    ! has cargo-nextest || runner=(nextest run --test-threads "${RUST_TEST_THREADS:-num-cpus}")
-    run "$cargo" "${runner[@]}" --no-fail-fast -- "${options[@]}"
+    [[ -z $1 ]] || ignored=--ignored
+    if has cargo-nextest; then
+        run "$cargo" nextest run --test-threads "${RUST_TEST_THREADS:-num-cpus}" --no-fail-fast \
+            --filterset "all()$(printf ' - test(=%s)' "${others[@]}")" -- "$ignored"
+    else
+        for name in "${others[@]}"; do skips+=(--skip "$name"); done
+        run "$cargo" test --tests --no-fail-fast -- "$ignored" --exact "${skips[@]}"
+    fi
 }
 
 for step in "$@"; do

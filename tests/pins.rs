@@ -285,7 +285,7 @@ fn a_running_daemon_waits_for_the_lock() {
     logs("not approved yet");
     let log = alice.log();
     fixture.run_suggested_fix(log.lines().find(|line| line.contains("not approved yet")).unwrap());
-    logs("reloaded: restarted lan");
+    logs("restarted lan");
     bob.wait_up(&[ALICE, BOB]);
     for host in [&alice, &bob] {
         let view = host.view();

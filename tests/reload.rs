@@ -297,7 +297,7 @@ fn a_replaced_plugin_file_restarts_its_strategies() {
     host.wait_up(&[SELF, A, B]);
     for (file, topology) in [(FAULTY, "one"), (GOSSIP, "lan")] {
         let path = plugins.path().join(file);
-        let reloads = || host.log().matches(&format!("reloaded: restarted {topology}; 1 as before")).count();
+        let reloads = || host.log().matches(&format!("; restarted {topology}; 1 as before")).count();
         crate::host::copy(&built(file), &path.with_extension("new"));
         fs::rename(path.with_extension("new"), &path).unwrap();
         host.wait_for("the reload with the new file", || (reloads() == 1).then_some(()));

@@ -280,6 +280,7 @@ impl Backend for FakeHost {
                 hooks: HookChanges { added: vec!["pager".to_owned()], ..HookChanges::default() },
                 ..ConfigDiff::default()
             },
+            plugin_files: Vec::new(),
             warnings: vec!["cluster.toml:3: probably unintended".to_owned()],
             previews: [(name(), preview)].into(),
         };

@@ -238,7 +238,7 @@ async fn reload_returns_the_changes_or_the_reason_why_nothing_changed() {
     let server = Server::start(fake(), Limits::default());
     let body = post(&server, "/v1/reload?dry_run=true").await.unwrap();
     expect![[r#"
-        {"dry_run":true,"topologies":{"added":["office"],"adjusted":[],"changed":[],"removed":[],"restarted":[],"unchanged":[]},"hooks":{"added":["pager"],"changed":[],"removed":[]},"warnings":["cluster.toml:3: probably unintended"],"previews":{"office":{"joins":["b@h"],"leaves":[],"partial":false,"error":null}}}
+        {"dry_run":true,"topologies":{"added":["office"],"adjusted":[],"changed":[],"removed":[],"restarted":[],"unchanged":[]},"hooks":{"added":["pager"],"changed":[],"removed":[]},"plugin_files":[],"warnings":["cluster.toml:3: probably unintended"],"previews":{"office":{"joins":["b@h"],"leaves":[],"partial":false,"error":null}}}
     "#]]
     .assert_eq(&format!("{}\n", str::from_utf8(body.bytes()).unwrap()));
     let refused = post(&server, "/v1/reload").await.unwrap_err();
