@@ -4,12 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_sdk::{Completeness, Node, Reason, View};
 
-use crate::{error::LookupError, naming::Naming, resolver::Lookup};
+use crate::{basename::Basename, error::LookupError, naming::Naming, resolver::Lookup};
 
 /// Maximum number of reasons that are reported separately.
 const REASONS_MAX: usize = 4;
-/// Addresses in one answer of a server that returns a random selection, such as Amazon Route 53.
-const SELECTION_LEN: usize = 8;
 
 /// Lookups of one round, one for each name.
 #[derive(Debug, Default)]
@@ -17,6 +15,7 @@ pub(crate) struct Discovery {
     views: Vec<View>,
     has_failed: bool,
     reasons: Vec<Reason>,
+    notes: Vec<Reason>,
     /// Seconds until the first answer expires.
     ttl: Option<u32>,
 }
@@ -27,47 +26,62 @@ pub(crate) struct DiscoveryResult {
     /// List of each name, or of the only name. Empty if no name could be looked up.
     pub(crate) views: Vec<View>,
     pub(crate) reason: Option<Reason>,
+    /// Errors that did not affect the lists.
+    pub(crate) note: Option<Reason>,
     /// Time until the first answer expires. `None` after a failure.
     pub(crate) ttl: Option<Duration>,
 }
 
+impl DiscoveryResult {
+    /// Returns the result of a round in which no name was looked up.
+    pub(crate) fn failed(reason: Reason) -> Self {
+        Self { views: Vec::new(), reason: Some(reason), note: None, ttl: None }
+    }
+}
+
 impl Discovery {
-    /// Handles the lookup of one name. `part` is the name, if there are several.
-    pub(crate) fn add_lookup(&mut self, part: Option<&str>, lookup: &Lookup, naming: &Naming) {
-        let has_failed = lookup.failures.iter().any(|failure| !failure.is_answer());
-        self.has_failed |= has_failed;
+    /// Handles the lookup of one name. `part` is the query, if there are several.
+    pub(crate) fn add_lookup(
+        &mut self,
+        part: Option<&str>,
+        lookup: &Lookup,
+        naming: &Naming,
+        basename: &Basename,
+    ) {
+        self.has_failed |= lookup.has_failed();
         self.reasons.extend(lookup.failures.iter().map(LookupError::reason));
-        let (mut nodes, mut is_selection): (Vec<Node>, bool) = (Vec::new(), false);
-        for records in &lookup.found {
-            // A cache may keep an empty answer for a long time. With the usual interval, the first node is found
-            // earlier.
-            let ttl = records.as_ref().map_or(0, |records| records.ttl);
-            self.ttl = Some(self.ttl.map_or(ttl, |least| least.min(ttl)));
-            if let Some(records) = records {
-                let (found, wrong) = naming.nodes(records);
-                is_selection |= found.len() == SELECTION_LEN;
-                nodes.extend(found);
-                self.reasons.extend(wrong.into_iter().map(Reason::from));
-            }
+        self.notes.extend(lookup.skipped.iter().map(|error| format!("skipped {error}").into()));
+        let mut nodes: Vec<Node> = Vec::new();
+        for records in lookup.found.values() {
+            self.ttl = Some(self.ttl.map_or(records.ttl, |least| least.min(records.ttl)));
+            let (found, wrong) = naming.nodes(basename, records);
+            nodes.extend(found);
+            self.reasons.extend(wrong.into_iter().map(Reason::from));
         }
-        if !has_failed && lookup.found.is_empty() {
-            // The name does not exist.
-            self.ttl = Some(0);
-        }
-        let view = if has_failed || is_selection { View::partial(nodes) } else { View::complete(nodes) };
+        let view = if lookup.has_failed() || lookup.is_partial {
+            View::partial(nodes)
+        } else {
+            View::complete(nodes)
+        };
         self.views.push(View { part: part.map(Arc::from), ..view });
     }
 
     /// Returns the result. If all lookups failed, there is no list.
     pub(crate) fn finish(mut self) -> DiscoveryResult {
         let ttl = self.ttl.filter(|_| !self.has_failed).map(|seconds| Duration::from_secs(seconds.into()));
-        if self.views.iter().all(|view| view.completeness == Completeness::Partial && view.nodes.is_empty()) {
+        let is_unknown = |view: &View| view.completeness == Completeness::Partial && view.nodes.is_empty();
+        if self.has_failed && self.views.iter().all(is_unknown) {
             self.views.clear();
         }
         // An unknown part must be reported first. Otherwise, its nodes could be missing from the reports of the other
         // parts.
         self.views.sort_by_key(|view| view.completeness == Completeness::Complete);
-        DiscoveryResult { views: self.views, reason: join_reasons(self.reasons), ttl }
+        DiscoveryResult {
+            views: self.views,
+            reason: join_reasons(self.reasons),
+            note: join_reasons(self.notes),
+            ttl,
+        }
     }
 }
 
@@ -94,9 +108,9 @@ mod tests {
     use super::*;
     use crate::{naming::IpFamily, response::Records};
 
-    fn records(lasts: impl IntoIterator<Item = u8>, ttl: u32) -> Option<Records> {
+    fn records(lasts: impl IntoIterator<Item = u8>, ttl: u32) -> Records {
         let data = lasts.into_iter().map(|last| RData::A(A::new(10, 0, 0, last))).collect();
-        Some(Records { data, glue: Vec::new(), ttl })
+        Records { data, glue: Vec::new(), ttl }
     }
 
     fn failure(name: &str) -> LookupError {
@@ -111,15 +125,21 @@ mod tests {
         LookupError::NoSuchName { tried: Vec::new(), server: ([127, 0, 0, 1], 53).into(), found: None }
     }
 
-    fn lookup(found: Vec<Option<Records>>, failures: Vec<LookupError>) -> Lookup {
-        Lookup { found, failures }
+    fn lookup(found: Vec<Records>, failures: Vec<LookupError>) -> Lookup {
+        let found = IpFamily::Both.types().iter().copied().zip(found).collect();
+        Lookup { found, failures, ..Lookup::default() }
     }
 
     fn outcome(lookups: &[(&str, Lookup)]) -> DiscoveryResult {
-        let naming = Naming::Addresses("app".parse().unwrap(), IpFamily::Both);
+        let (naming, basename) = (Naming::addresses(&[], IpFamily::Both), "app".parse().unwrap());
         let mut discovery = Discovery::default();
         for (part, lookup) in lookups {
-            discovery.add_lookup(Some(part).filter(|part| !part.is_empty()).copied(), lookup, &naming);
+            discovery.add_lookup(
+                Some(part).filter(|part| !part.is_empty()).copied(),
+                lookup,
+                &naming,
+                &basename,
+            );
         }
         discovery.finish()
     }
@@ -154,7 +174,7 @@ mod tests {
     fn a_failure_is_not_an_answer() {
         let one_family = outcome(&[("", lookup(vec![records([1], 30)], vec![failure("a.")]))]);
         assert_eq!((shown(&one_family).as_str(), one_family.ttl), ("=1+", None));
-        let none = outcome(&[("", lookup(vec![None], vec![failure("a.")]))]);
+        let none = outcome(&[("", lookup(vec![Records::default()], vec![failure("a.")]))]);
         assert_eq!((shown(&none).as_str(), none.ttl), ("", None));
         let many: Vec<_> =
             (0..7).map(|i| ("a", lookup(vec![], vec![failure(&format!("{}.", i % 6))]))).collect();
@@ -164,17 +184,10 @@ mod tests {
     /// The next lookup follows at the usual interval.
     #[test]
     fn a_missing_name_and_missing_records_are_answers() {
-        let empty = outcome(&[("", lookup(vec![None, None], vec![]))]);
+        let empty = outcome(&[("", lookup(vec![Records::default(); 2], vec![]))]);
         assert_eq!((shown(&empty).as_str(), empty.ttl), ("=", Some(Duration::ZERO)));
-        let gone = outcome(&[("", lookup(vec![], vec![no_such_name()]))]);
+        let gone = outcome(&[("", lookup(vec![Records::default(); 2], vec![no_such_name()]))]);
         assert_eq!((shown(&gone).as_str(), gone.ttl), ("=", Some(Duration::ZERO)));
         assert!(gone.reason.is_some());
-    }
-
-    #[test]
-    fn eight_addresses_may_be_a_selection() {
-        for (count, expected) in [(7, "=1234567"), (8, "=12345678+"), (9, "=123456789")] {
-            assert_eq!(shown(&outcome(&[("", lookup(vec![records(1..=count, 30)], vec![]))])), expected);
-        }
     }
 }

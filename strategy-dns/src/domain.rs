@@ -8,16 +8,9 @@ use cluster_sdk::{
 };
 use hickory_resolver::proto::rr::Name;
 
-/// Maximum number of names in one topology.
-pub(crate) const NAMES_MAX: usize = 64;
-
 /// DNS name. With a trailing dot it is absolute. Otherwise the search list applies.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Domain(Name);
-
-/// One DNS name, or a list of them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Domains(Vec<Domain>);
 
 /// Error of a string that is not a DNS name, with a suggested fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -90,67 +83,8 @@ impl JsonSchema for Domain {
     }
 }
 
-impl Domains {
-    /// Returns the names without duplicates.
-    pub(crate) fn names(&self) -> Vec<Name> {
-        let mut names: Vec<Name> = Vec::new();
-        for domain in &self.0 {
-            if !names.contains(&domain.0) {
-                names.push(domain.0.clone());
-            }
-        }
-        names
-    }
-
-    /// Returns the error of an empty or too long list.
-    pub(crate) fn count_error(&self) -> Option<String> {
-        match self.0.len() {
-            0 => Some("is empty; write a DNS name, for example \"app.example.com\"".to_owned()),
-            count if count > NAMES_MAX => Some(format!("contains {count} names; write at most {NAMES_MAX}")),
-            _ => None,
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Domains {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = Domains;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a DNS name or a list of them")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Domains, E> {
-                text.parse().map(|domain| Domains(vec![domain])).map_err(E::custom)
-            }
-            fn visit_seq<A: de::SeqAccess<'de>>(self, sequence: A) -> Result<Domains, A::Error> {
-                Vec::deserialize(de::value::SeqAccessDeserializer::new(sequence)).map(Domains)
-            }
-        }
-        deserializer.deserialize_any(Visitor)
-    }
-}
-
-impl JsonSchema for Domains {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Domains".into()
-    }
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let one = Domain::json_schema(generator);
-        json_schema!({
-            "description": "a DNS name or a list of them",
-            "anyOf": [one.clone(), { "type": "array", "items": one }],
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use cluster_sdk::serde_json::{from_value, json};
-
     use super::*;
 
     #[test]
@@ -176,16 +110,5 @@ mod tests {
             let err = bad.parse::<Domain>().unwrap_err().to_string();
             assert!(err.contains(reason), "{err}");
         }
-    }
-
-    #[test]
-    fn accepts_one_name_or_a_list() {
-        let parse = |value| from_value::<Domains>(value).unwrap();
-        assert_eq!(parse(json!("a.example")), parse(json!(["a.example"])));
-        assert_eq!(parse(json!(["a.", "b.", "A."])).names().len(), 2);
-        assert!(parse(json!([])).count_error().unwrap().contains("is empty"));
-        assert!(parse(json!(vec!["a"; NAMES_MAX + 1])).count_error().unwrap().contains("at most 64"));
-        assert_eq!(parse(json!("a")).count_error(), None);
-        from_value::<Domains>(json!(5)).unwrap_err();
     }
 }

@@ -99,6 +99,9 @@ impl LookupError {
                 kinds.extend(other_kinds);
                 true
             }
+            (Self::NoSuchName { tried, .. }, Self::NoSuchName { tried: other_tried, .. }) => {
+                tried == other_tried
+            }
             _ => false,
         }
     }

@@ -11,8 +11,8 @@
 //!
 //! **Invariant:** an error never removes a node. Only a response without an error and without records means that there
 //! are no nodes. If a name cannot be looked up for any other reason, the discovery result is partial, or there is none.
-//! The modules that interpret responses (`response`, `discovery`, `naming`, `search_list`, `schedule`) use no clock and
-//! no socket.
+//! The modules that interpret responses (`response`, `discovery`, `naming`, `search_list`, `selection`, `schedule`) use
+//! no clock and no socket.
 
 mod basename;
 mod client;
@@ -25,19 +25,22 @@ mod nameserver;
 mod naming;
 mod options;
 mod poll;
+mod query;
 mod resolv_conf;
 mod resolver;
 mod resolver_config;
 mod response;
 mod schedule;
 mod search_list;
+mod selection;
 mod strategies;
 
 pub use basename::{Basename, BasenameError};
-pub use domain::{Domain, DomainError, Domains};
+pub use domain::{Domain, DomainError};
 pub use nameserver::{Nameserver, NameserverError};
-pub use naming::IpFamily;
+pub use naming::{IpFamily, ResourceType};
 pub use options::NoResolver;
+pub use query::Queries;
 pub use strategies::{
     Dns, DnsConfig, KubernetesDns, KubernetesDnsConfig, KubernetesDnsSrv, KubernetesDnsSrvConfig,
 };

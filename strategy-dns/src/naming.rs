@@ -23,31 +23,64 @@ pub enum IpFamily {
     Ipv6,
 }
 
+/// Type of DNS records that lead to addresses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
+#[schemars(crate = "cluster_sdk::schemars")]
+pub enum ResourceType {
+    /// IPv4 addresses.
+    A,
+    /// IPv6 addresses.
+    Aaaa,
+    /// Host names, whose addresses are looked up.
+    Srv,
+}
+
 /// Types of records to look up, and the names of nodes that follow from them.
 #[derive(Debug, Clone)]
 pub(crate) enum Naming {
-    /// `BASENAME@ADDRESS`, from A and AAAA records.
-    Addresses(Basename, IpFamily),
+    /// `BASENAME@ADDRESS`, from records of these types. The targets of SRV records are looked up in this family.
+    Addresses { types: Vec<RecordType>, family: IpFamily },
     /// `BASENAME@TARGET`, from SRV records.
-    Targets(Basename),
+    Targets,
+}
+
+impl IpFamily {
+    /// Returns the types of the records with such addresses.
+    pub(crate) fn types(self) -> &'static [RecordType] {
+        match self {
+            Self::Both => &[RecordType::A, RecordType::AAAA],
+            Self::Ipv4 => &[RecordType::A],
+            Self::Ipv6 => &[RecordType::AAAA],
+        }
+    }
 }
 
 impl Naming {
+    /// Names nodes after their addresses, with those of the types that can lead to the family.
+    pub(crate) fn addresses(wanted: &[ResourceType], family: IpFamily) -> Self {
+        let all = [
+            (ResourceType::A, RecordType::A, family != IpFamily::Ipv6),
+            (ResourceType::Aaaa, RecordType::AAAA, family != IpFamily::Ipv4),
+            (ResourceType::Srv, RecordType::SRV, true),
+        ];
+        let used = all.into_iter().filter(|(option, _, is_possible)| *is_possible && wanted.contains(option));
+        Self::Addresses { types: used.map(|(_, kind, _)| kind).collect(), family }
+    }
+
     /// Returns the types of records to look up.
-    pub(crate) fn types(&self) -> (RecordType, Option<RecordType>) {
+    pub(crate) fn types(&self) -> &[RecordType] {
         match self {
-            Self::Addresses(_, IpFamily::Both) => (RecordType::A, Some(RecordType::AAAA)),
-            Self::Addresses(_, IpFamily::Ipv4) => (RecordType::A, None),
-            Self::Addresses(_, IpFamily::Ipv6) => (RecordType::AAAA, None),
-            Self::Targets(_) => (RecordType::SRV, None),
+            Self::Addresses { types, .. } => types,
+            Self::Targets => &[RecordType::SRV],
         }
     }
 
     /// Returns the nodes of the records, with possible duplicates, and the errors of invalid names.
-    pub(crate) fn nodes(&self, records: &Records) -> (Vec<Node>, Vec<String>) {
+    pub(crate) fn nodes(&self, basename: &Basename, records: &Records) -> (Vec<Node>, Vec<String>) {
         let (mut nodes, mut errors) = (Vec::new(), Vec::new());
         for data in &records.data {
-            match self.node(data, &records.glue) {
+            match self.node(basename, data, &records.glue) {
                 Some(Ok(node)) => nodes.push(node),
                 Some(Err(reason)) => errors.push(reason),
                 None => {}
@@ -56,9 +89,14 @@ impl Naming {
         (nodes, errors)
     }
 
-    fn node(&self, data: &RData, glue: &[(Name, IpAddr)]) -> Option<Result<Node, String>> {
+    fn node(
+        &self,
+        basename: &Basename,
+        data: &RData,
+        glue: &[(Name, IpAddr)],
+    ) -> Option<Result<Node, String>> {
         match self {
-            Self::Addresses(basename, _) => {
+            Self::Addresses { .. } => {
                 let address = data.ip_addr()?;
                 let name = format!("{}@{}", basename.as_str(), format_like_erlang(address));
                 Some(
@@ -67,7 +105,7 @@ impl Naming {
                         .map_err(|err| err.to_string()),
                 )
             }
-            Self::Targets(basename) => {
+            Self::Targets => {
                 let RData::SRV(srv) = data else { return None };
                 // RFC 2782: the target "." means that the service is not available.
                 if srv.target.is_root() {
@@ -114,7 +152,8 @@ mod tests {
     use super::*;
 
     fn names(naming: &Naming, data: Vec<RData>) -> (Vec<String>, usize) {
-        let (nodes, errors) = naming.nodes(&Records { data, glue: Vec::new(), ttl: 1 });
+        let (nodes, errors) =
+            naming.nodes(&"app".parse().unwrap(), &Records { data, glue: Vec::new(), ttl: 1 });
         (nodes.iter().map(|node| node.name().to_string()).collect(), errors.len())
     }
 
@@ -145,10 +184,10 @@ mod tests {
 
     #[test]
     fn each_address_is_a_node() {
-        let naming = Naming::Addresses("app".parse().unwrap(), IpFamily::Both);
+        let naming = Naming::addresses(&[], IpFamily::Both);
         let data = vec![RData::A(A::new(10, 0, 0, 1)), RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))];
         let records = Records { data, glue: Vec::new(), ttl: 1 };
-        let (nodes, _) = naming.nodes(&records);
+        let (nodes, _) = naming.nodes(&"app".parse().unwrap(), &records);
         let shown: Vec<_> =
             nodes.iter().map(|node| (node.name().as_str(), node.addresses().next().unwrap())).collect();
         assert_eq!(shown, [("app@10.0.0.1", "10.0.0.1"), ("app@fd00::1", "fd00::1")]);
@@ -157,7 +196,7 @@ mod tests {
     /// A target without a valid name is reported.
     #[test]
     fn each_target_is_a_node() {
-        let naming = Naming::Targets("app".parse().unwrap());
+        let naming = Naming::Targets;
         let at = Name::from_labels([b"a@b".as_slice()]).unwrap();
         let pod = "app-0.app.prod.svc.cluster.local.";
         let found =
@@ -167,11 +206,12 @@ mod tests {
 
     #[test]
     fn uses_addresses_that_the_server_added() {
-        let naming = Naming::Targets("app".parse().unwrap());
+        let naming = Naming::Targets;
         let owner = |text| Name::from_ascii(text).unwrap();
         let glue =
             vec![(owner("A."), IpAddr::from([10, 0, 0, 1])), (owner("b."), IpAddr::from([10, 0, 0, 2]))];
-        let (nodes, _) = naming.nodes(&Records { data: vec![srv(1, "a.")], glue, ttl: 1 });
+        let (nodes, _) =
+            naming.nodes(&"app".parse().unwrap(), &Records { data: vec![srv(1, "a.")], glue, ttl: 1 });
         assert_eq!(nodes[0].addresses().collect::<Vec<_>>(), ["10.0.0.1"]);
     }
 }

@@ -53,9 +53,9 @@ macro_rules! dns_options {
             /// is not read. Default: the servers in `resolv_conf`. Not in libcluster.
             #[serde(default)]
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
-            /// File with the name servers, the search list (`search`) and the number of dots from which on a name is
-            /// first tried as absolute (`ndots`). The file is read before each lookup, so changes take effect
-            /// immediately. For another port than 53, use the syntax of OpenBSD: `nameserver [127.0.0.1]:5353`. Default
+            /// File with the name servers and the search list (`search`). A name with a dot is first tried as it is
+            /// written, as in libcluster. The file is read before each lookup, so changes take effect immediately. For
+            /// another port than 53, use the syntax of OpenBSD: `nameserver [127.0.0.1]:5353`. Default
             /// "/etc/resolv.conf". The file /etc/hosts is not used.
             #[serde(default)]
             pub resolv_conf: Option<std::path::PathBuf>,

@@ -1,40 +1,60 @@
 //! Polling loop of all three strategies: look up, report, wait.
 
-use std::{panic::resume_unwind, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use cluster_sdk::{Completeness, Context, Result, View};
-use hickory_resolver::proto::rr::Name;
-use tokio::{task::JoinSet, time::sleep};
+use cluster_sdk::{Completeness, Context, Reason, Result, View};
+use futures_util::{StreamExt as _, stream};
+use hickory_resolver::proto::rr::{Name, RecordType};
+use tokio::time::{Instant, timeout};
 use tracing::info;
 
 use crate::{
+    basename::Basename,
     discovery::{Discovery, DiscoveryResult},
     naming::Naming,
-    resolver::{Lookup, Resolver},
+    query::Query,
+    resolver::{CONCURRENT_LOOKUPS_MAX, Lookup, Resolver},
     resolver_config::ResolverConfig,
     schedule::Schedule,
+    selection::Selection,
 };
-
-/// Maximum number of concurrent lookups.
-const CONCURRENT_NAMES_MAX: usize = 8;
 
 /// Names to look up, with all settings.
 #[derive(Debug)]
 pub(crate) struct Poller {
-    pub(crate) names: Vec<Name>,
+    pub(crate) queries: Vec<Query>,
     pub(crate) naming: Naming,
     pub(crate) resolver_config: ResolverConfig,
     pub(crate) schedule: Schedule,
-    /// Whether nodes that are missing from a response are removed.
-    pub(crate) prune: bool,
+    pub(crate) coverage: Coverage,
+}
+
+/// How many of the records of a name an answer contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    All,
+    /// All records, unless the answer is a [`Selection`].
+    AllOrSelection,
+    /// An unknown share, so no node is ever missing.
+    Unknown,
+}
+
+/// State of one query that is kept between rounds.
+#[derive(Debug, Default)]
+struct History {
+    /// Absolute name that last had records.
+    name: Option<Name>,
+    selections: BTreeMap<RecordType, Selection>,
 }
 
 impl Poller {
     /// Runs until the topology stops.
     pub(crate) async fn run(mut self, ctx: &Context) -> Result<()> {
+        let mut histories: Vec<_> = self.queries.iter().map(|_| History::default()).collect();
         let mut is_empty = false;
         loop {
-            let mut result = self.discover().await?;
+            let local = local_basename(ctx);
+            let result = self.discover(local.as_ref(), &mut histories).await?;
             ctx.count("rounds", 1);
             ctx.count("failed_rounds", u64::from(result.ttl.is_none()));
             if !result.views.is_empty() {
@@ -45,30 +65,64 @@ impl Poller {
                     self.log_change(now);
                 }
             }
-            if !self.prune {
-                result.views.iter_mut().for_each(|view| view.completeness = Completeness::Partial);
-            }
             let wait = self.wait(&result, fastrand::f64());
             report(ctx, result);
-            sleep(wait).await;
+            let renamed = async {
+                while local_basename(ctx) == local {
+                    ctx.local_changed().await;
+                }
+            };
+            let _elapsed = timeout(wait, renamed).await;
         }
     }
 
-    async fn discover(&self) -> Result<DiscoveryResult> {
-        let resolver = match self.resolver_config.resolver().await? {
-            Ok(resolver) => Arc::new(resolver),
-            Err(err) => {
-                return Ok(DiscoveryResult { views: Vec::new(), reason: Some(err.reason()), ttl: None });
-            }
+    async fn discover(&self, local: Option<&Basename>, histories: &mut [History]) -> Result<DiscoveryResult> {
+        let basenames = self.queries.iter().map(|query| query.basename.as_ref().or(local));
+        let Some(basenames) = basenames.collect::<Option<Vec<_>>>() else {
+            let reason = Reason::new(
+                "cannot name the nodes: node_basename is not set, and the local node has no name",
+            );
+            return Ok(DiscoveryResult::failed(reason.with_help("set node_basename, or [node].name")));
         };
+        let resolver = match self.resolver_config.resolver().await? {
+            Ok(resolver) => resolver,
+            Err(err) => return Ok(DiscoveryResult::failed(err.reason())),
+        };
+        let lookups = self
+            .queries
+            .iter()
+            .zip(histories)
+            .map(|(query, history)| self.look_up(&resolver, query, history));
+        let lookups: Vec<_> = stream::iter(lookups).buffered(CONCURRENT_LOOKUPS_MAX).collect().await;
         let mut discovery = Discovery::default();
-        for names in self.names.chunks(CONCURRENT_NAMES_MAX) {
-            for (name, lookup) in names.iter().zip(look_up(&resolver, names, &self.naming).await) {
-                let part = (self.names.len() > 1).then(|| name.to_ascii());
-                discovery.add_lookup(part.as_deref(), &lookup, &self.naming);
-            }
+        for ((query, basename), lookup) in self.queries.iter().zip(basenames).zip(lookups) {
+            let part = (self.queries.len() > 1).then(|| query.to_string());
+            discovery.add_lookup(part.as_deref(), &lookup, &self.naming, basename);
         }
         Ok(discovery.finish())
+    }
+
+    async fn look_up(&self, resolver: &Resolver, query: &Query, history: &mut History) -> Lookup {
+        let mut lookup =
+            resolver.lookup(query.domain.name(), self.naming.types(), history.name.as_ref()).await;
+        if lookup.name.is_some() && lookup.name != history.name {
+            *history = History { name: lookup.name.clone(), selections: BTreeMap::new() };
+        }
+        match self.coverage {
+            Coverage::All => {}
+            Coverage::AllOrSelection => {
+                for (kind, records) in &mut lookup.found {
+                    let selection = history.selections.entry(*kind).or_default();
+                    lookup.is_partial |=
+                        selection.handle_answer(Instant::now().into_std(), records) == Completeness::Partial;
+                }
+            }
+            Coverage::Unknown => lookup.is_partial = true,
+        }
+        if let Naming::Addresses { family, .. } = &self.naming {
+            resolver.resolve_targets(&mut lookup, family.types()).await;
+        }
+        lookup
     }
 
     fn wait(&mut self, result: &DiscoveryResult, random: f64) -> Duration {
@@ -79,7 +133,7 @@ impl Poller {
     }
 
     fn log_change(&self, is_empty: bool) {
-        let names: Vec<_> = self.names.iter().map(Name::to_ascii).collect();
+        let names: Vec<_> = self.queries.iter().map(|query| query.domain.to_string()).collect();
         let names = names.join(", ");
         if is_empty {
             info!(names, "no DNS records");
@@ -89,35 +143,16 @@ impl Poller {
     }
 }
 
+fn local_basename(ctx: &Context) -> Option<Basename> {
+    ctx.local().name?.as_str().split_once('@')?.0.parse().ok()
+}
+
 /// Reports the result of a round.
 fn report(ctx: &Context, result: DiscoveryResult) {
     let refused = result.views.into_iter().find_map(|view| ctx.report(view).err());
-    match refused.map(|refused| refused.to_string().into()).or(result.reason) {
-        Some(reason) => ctx.degraded(reason),
-        None => ctx.healthy(),
+    match (refused.map(|refused| refused.to_string().into()).or(result.reason), result.note) {
+        (Some(reason), _) => ctx.degraded(reason),
+        (None, Some(note)) => ctx.healthy_with_note(note),
+        (None, None) => ctx.healthy(),
     }
-}
-
-/// Looks up several names at the same time. Returns the results in the order of the names.
-async fn look_up(resolver: &Arc<Resolver>, names: &[Name], naming: &Naming) -> Vec<Lookup> {
-    let (first, second) = naming.types();
-    let mut running = JoinSet::new();
-    for (index, name) in names.iter().cloned().enumerate() {
-        let resolver = Arc::clone(resolver);
-        running.spawn(async move { (index, resolver.lookup(&name, first, second).await) });
-    }
-    let mut lookups = Vec::new();
-    while let Some(done) = running.join_next().await {
-        match done {
-            Ok(lookup) => lookups.push(lookup),
-            // No task is cancelled, so the error is a panic. It must end the strategy.
-            Err(err) => {
-                if let Ok(panic) = err.try_into_panic() {
-                    resume_unwind(panic);
-                }
-            }
-        }
-    }
-    lookups.sort_by_key(|(index, _)| *index);
-    lookups.into_iter().map(|(_, lookup)| lookup).collect()
 }

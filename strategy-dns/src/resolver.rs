@@ -1,8 +1,12 @@
 //! Resolver: applies the search list, queries several servers and follows aliases.
 
-use std::net::SocketAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
-use hickory_resolver::proto::rr::{Name, RecordType};
+use futures_util::{StreamExt as _, future::join_all, stream};
+use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
 use crate::{
     client::DnsClient,
@@ -10,6 +14,9 @@ use crate::{
     response::{ALIASES_MAX, Alias, Records, Response},
     search_list::SearchList,
 };
+
+/// Maximum number of names, or of targets of one name, that are looked up at the same time.
+pub(crate) const CONCURRENT_LOOKUPS_MAX: usize = 8;
 
 /// Resolver for one lookup of all names.
 #[derive(Debug)]
@@ -25,46 +32,79 @@ pub(crate) struct Resolver {
 /// Result of the lookup of one name.
 #[derive(Debug, Default)]
 pub(crate) struct Lookup {
-    /// Records of each type that was answered. `None` if the name has no records of this type.
-    pub(crate) found: Vec<Option<Records>>,
+    /// Absolute name that has the records. `None` if there are no records.
+    pub(crate) name: Option<Name>,
+    /// Records of each type that was answered. They are empty if the name has none, or does not exist.
+    pub(crate) found: BTreeMap<RecordType, Records>,
+    /// Whether the server may have left out records.
+    pub(crate) is_partial: bool,
     pub(crate) failures: Vec<LookupError>,
+    /// Errors that do not affect the records: those of earlier names of the search list, and missing targets.
+    pub(crate) skipped: Vec<LookupError>,
 }
 
 /// Final result of the queries for one absolute name and one type.
 enum QueryResult {
     Records(Records),
-    NoData,
     /// The name does not exist, according to this server.
     NoSuchName(SocketAddr),
 }
 
 impl Resolver {
-    /// Looks up the records of one type, or of two.
+    /// Looks up the records of the first name of the search list that has any.
     ///
-    /// The result is that of the first existing name of the search list. If an error hides whether a name exists, the
-    /// search ends: a later name could belong to other nodes.
-    pub(crate) async fn lookup(&self, name: &Name, first: RecordType, second: Option<RecordType>) -> Lookup {
-        let mut tried = Vec::new();
-        let mut denied_by = None;
+    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is an error of
+    /// `in_use`, the name that had the records before: a later name could belong to other nodes. If no name has records,
+    /// an error of any name fails the lookup.
+    pub(crate) async fn lookup(&self, name: &Name, kinds: &[RecordType], in_use: Option<&Name>) -> Lookup {
+        let (mut failures, mut tried) = (Vec::new(), Vec::new());
+        let (mut denied_by, mut exists) = (None, false);
         for candidate in self.search.candidates(name) {
-            let second = async {
-                let kind = second?;
-                Some((kind, self.query(&candidate, kind).await))
-            };
-            let (first_result, second_result) = tokio::join!(self.query(&candidate, first), second);
-            let results: Vec<_> = std::iter::once((first, first_result)).chain(second_result).collect();
-            let mut servers = results.iter().map(|(_, result)| match result {
-                Ok(QueryResult::NoSuchName(server)) => Some(*server),
-                Ok(QueryResult::Records(_) | QueryResult::NoData) | Err(_) => None,
-            });
-            match servers.by_ref().collect::<Option<Vec<_>>>() {
-                None => return Lookup::new(&candidate, results),
-                Some(servers) => denied_by = servers.last().copied(),
+            let lookup = self.lookup_absolute(&candidate, kinds).await;
+            if lookup.name.is_some() || (lookup.has_failed() && in_use == Some(&candidate)) {
+                return Lookup { skipped: failures, ..lookup };
             }
-            tried.push(candidate);
+            exists |= lookup.failures.is_empty();
+            for failure in lookup.failures {
+                if let LookupError::NoSuchName { server, .. } = failure {
+                    denied_by = Some(server);
+                    tried.push(candidate.clone());
+                } else {
+                    failures.push(failure);
+                }
+            }
         }
-        let failure = denied_by.map(|server| LookupError::NoSuchName { tried, server, found: None });
-        Lookup { found: Vec::new(), failures: failure.into_iter().collect() }
+        let answered = if failures.is_empty() { kinds } else { &[] };
+        let found = answered.iter().map(|kind| (*kind, Records::default())).collect();
+        let missing = denied_by.filter(|_| !exists);
+        failures.extend(missing.map(|server| LookupError::NoSuchName { tried, server, found: None }));
+        Lookup { found, failures, ..Lookup::default() }
+    }
+
+    /// Replaces the SRV records of a lookup with the addresses of their targets.
+    pub(crate) async fn resolve_targets(&self, lookup: &mut Lookup, kinds: &[RecordType]) {
+        let Some(records) = lookup.found.get_mut(&RecordType::SRV) else { return };
+        let target = |data| match data {
+            RData::SRV(srv) if !srv.target.is_root() => Some(srv.target),
+            _ => None,
+        };
+        let targets: BTreeSet<Name> = records.data.drain(..).filter_map(target).collect();
+        let lookups = targets.iter().map(|target| self.lookup_absolute(target, kinds));
+        let mut lookups = stream::iter(lookups).buffered(CONCURRENT_LOOKUPS_MAX);
+        while let Some(Lookup { found, failures, .. }) = lookups.next().await {
+            for addresses in found.into_values().filter(|addresses| !addresses.data.is_empty()) {
+                records.ttl = records.ttl.min(addresses.ttl);
+                records.data.extend(addresses.data);
+            }
+            for failure in failures {
+                if failure.is_answer() { &mut lookup.skipped } else { &mut lookup.failures }.push(failure);
+            }
+        }
+    }
+
+    async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
+        let results = join_all(kinds.iter().map(|kind| self.query(name, *kind))).await;
+        Lookup::new(name, kinds.iter().copied().zip(results).collect())
     }
 
     /// Queries one absolute name, and follows its aliases.
@@ -78,7 +118,7 @@ impl Resolver {
                     records.ttl = records.ttl.min(alias.ttl);
                     return Ok(QueryResult::Records(records));
                 }
-                Response::NoData => return Ok(QueryResult::NoData),
+                Response::NoData => return Ok(QueryResult::Records(Records::default())),
                 Response::NoSuchName if alias.count > 0 => {
                     return Err(failed(vec![(server, ServerError::DanglingAlias(alias.target))]));
                 }
@@ -118,15 +158,14 @@ impl Resolver {
 
 impl Lookup {
     fn new(name: &Name, results: Vec<(RecordType, Result<QueryResult, LookupError>)>) -> Self {
-        let mut lookup = Self::default();
         let has_records = |(kind, result): &(RecordType, Result<QueryResult, LookupError>)| {
-            matches!(result, Ok(QueryResult::Records(_))).then_some(*kind)
+            matches!(result, Ok(QueryResult::Records(records)) if !records.data.is_empty()).then_some(*kind)
         };
         let found = results.iter().find_map(has_records);
-        for (_, result) in results {
+        let mut lookup = Self { name: found.map(|_| name.clone()), ..Self::default() };
+        for (kind, result) in results {
             match result {
-                Ok(QueryResult::Records(records)) => lookup.found.push(Some(records)),
-                Ok(QueryResult::NoData) => lookup.found.push(None),
+                Ok(QueryResult::Records(records)) => drop(lookup.found.insert(kind, records)),
                 Ok(QueryResult::NoSuchName(server)) => {
                     let tried = vec![name.clone()];
                     lookup.fail(LookupError::NoSuchName { tried, server, found });
@@ -135,6 +174,11 @@ impl Lookup {
             }
         }
         lookup
+    }
+
+    /// Whether an error leaves open which records the name has.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failures.iter().any(|failure| !failure.is_answer())
     }
 
     fn fail(&mut self, failure: LookupError) {

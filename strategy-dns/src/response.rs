@@ -29,8 +29,9 @@ pub(crate) enum Response {
     Alias(Alias),
 }
 
-/// Records of one name and type.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Records of one name and type. The default has no records and a TTL of 0: a cache may keep an empty answer for a long
+/// time, and lookups at the usual interval find the first node earlier.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Records {
     pub(crate) data: Vec<RData>,
     /// Addresses of the targets, if the server added them.

@@ -7,12 +7,15 @@ use hickory_resolver::proto::rr::Name;
 pub(crate) struct SearchList {
     /// Domains to append, in this order.
     pub(crate) domains: Vec<Name>,
-    /// Number of dots from which on a name is first tried as absolute. Other names are tried as absolute last.
+    /// Option `ndots`. If it is 0, also a name without a dot is first tried as it is written.
     pub(crate) ndots: usize,
 }
 
 impl SearchList {
     /// Returns the absolute names to look up, in order. A name with a trailing dot is already absolute.
+    ///
+    /// A name with a dot is first tried as it is written, whatever `ndots` is. `inet_res` of Erlang does the same, so
+    /// libcluster finds the same nodes.
     pub(crate) fn candidates(&self, name: &Name) -> Vec<Name> {
         let mut absolute = name.clone();
         absolute.set_fqdn(true);
@@ -28,7 +31,7 @@ impl SearchList {
             })
             .collect();
         let dots = name.iter().count().saturating_sub(1);
-        let index = if dots >= self.ndots { 0 } else { candidates.len() };
+        let index = if dots > 0 || self.ndots == 0 { 0 } else { candidates.len() };
         candidates.insert(index, absolute);
         let mut tried: Vec<Name> = Vec::new();
         candidates.retain(|name| {
@@ -52,7 +55,7 @@ mod tests {
         assert_eq!(found, expected);
     }
 
-    /// The expected order is that of resolv.conf(5).
+    /// The expected order is that of resolv.conf(5), and for names with a dot that of `inet_res:getbyname/2` in OTP 25.
     #[test]
     fn tries_the_names_in_order() {
         let kubernetes = ["ns.svc.cluster.local", "svc.cluster.local", "cluster.local"];
@@ -63,7 +66,7 @@ mod tests {
         check("app", &[], 1, &["app."]);
         check("app", &["a.", "A.", "."], 1, &["app.a.", "app."]);
         let tried =
-            ["app.x.ns.svc.cluster.local.", "app.x.svc.cluster.local.", "app.x.cluster.local.", "app.x."];
+            ["app.x.", "app.x.ns.svc.cluster.local.", "app.x.svc.cluster.local.", "app.x.cluster.local."];
         check("app.x", &kubernetes, 5, &tried);
     }
 }

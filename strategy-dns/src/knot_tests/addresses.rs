@@ -1,9 +1,15 @@
 //! Tests of nodes from A and AAAA records.
 
-use cluster_sdk::serde_json::json;
+use std::sync::atomic::{AtomicU8, Ordering};
 
-use super::{Topology, server::Knot};
-use crate::{Dns, KubernetesDns};
+use cluster_sdk::{Completeness, LocalNode, serde_json::json};
+
+use super::{
+    Topology,
+    fake_server::{FakeServer, add_address},
+    server::Knot,
+};
+use crate::{Dns, KubernetesDns, KubernetesDnsSrv};
 
 /// The nodes have the names of libcluster, and their address.
 #[test]
@@ -98,10 +104,70 @@ fn each_of_several_names_has_its_own_list() {
     topology.wait_complete(&["app@127.0.0.2", "app@127.0.0.3"]);
     knot.change("example.", &["b 60 A"], &["a 60 A 127.0.0.4"]);
     topology.wait_complete(&["app@127.0.0.2", "app@127.0.0.4"]);
-    let reason = topology
-        .wait_degraded(&["app@127.0.0.2", "app@127.0.0.4"], &["b.example. at 127.0.0.1:", "NXDOMAIN"]);
+    let reason =
+        topology.wait_reason(&["app@127.0.0.2", "app@127.0.0.4"], &["b.example. at 127.0.0.1:", "NXDOMAIN"]);
     assert!(!reason.contains("a.example."), "{reason}");
     knot.change("example.", &[], &["b 60 A 127.0.0.5"]);
     topology.wait_complete(&["app@127.0.0.2", "app@127.0.0.4", "app@127.0.0.5"]);
     topology.wait_healthy();
+}
+
+/// `dns_cluster` 0.3 uses the basename of the local node, unless a query is a pair `{basename, query}`.
+#[test]
+#[ignore = "needs knotd"]
+fn uses_the_basename_of_the_query_or_of_the_local_node() {
+    let knot = Knot::start(&[("example.", "a 60 A 127.0.0.2\nb 60 A 127.0.0.3")]);
+    let query = json!(["a.example", "job@b.example", "job@a.example"]);
+    let topology = Topology::start::<Dns>(&knot.address(), json!({ "query": query }));
+    let mut local = LocalNode::default();
+    for basename in ["shop", "shop-2"] {
+        local.name = Some(format!("{basename}@127.0.0.1").parse().unwrap());
+        topology.0.update(&local);
+        topology.wait_complete(&[&format!("{basename}@127.0.0.2"), "job@127.0.0.2", "job@127.0.0.3"]);
+    }
+    topology.0.update(&LocalNode::default());
+    let expected = ["shop-2@127.0.0.2", "job@127.0.0.2", "job@127.0.0.3"];
+    topology.wait_reason(&expected, &["the local node has no name", "set node_basename"]);
+}
+
+/// The DNS server of Kubernetes returns all pods. So does any server that has just returned more than eight records.
+#[test]
+#[ignore = "needs knotd"]
+fn an_answer_with_eight_records_removes_nodes() {
+    let pod = |i| format!("app.n.svc 0 A 10.0.0.{i}\napp.n.svc 0 SRV 0 1 1 p{i}.cluster.local.\n");
+    let zone = |first, last| (first..=last).map(pod).collect::<String>();
+    let knot = Knot::start(&[("cluster.local.", &zone(1, 10))]);
+    let (server, name) = (knot.address(), "app.n.svc.cluster.local");
+    let by_address = [
+        Topology::start::<Dns>(&server, json!({ "query": name, "node_basename": "app" })),
+        Topology::start::<KubernetesDns>(&server, json!({ "service": name, "application_name": "app" })),
+    ];
+    let options = json!({ "service": "app", "namespace": "n", "application_name": "app" });
+    let by_name = Topology::start::<KubernetesDnsSrv>(&server, options);
+    for (first, last) in [(1, 10), (1, 8), (2, 9)] {
+        knot.write_zone("cluster.local.", &zone(first, last));
+        knot.reload();
+        let wait = |topology: &Topology, name: fn(u8) -> String| {
+            let names: Vec<_> = (first..=last).map(name).collect();
+            topology.wait_complete(&names.iter().map(String::as_str).collect::<Vec<_>>());
+        };
+        by_address.iter().for_each(|topology| wait(topology, |i| format!("app@10.0.0.{i}")));
+        wait(&by_name, |i| format!("app@p{i}.cluster.local"));
+    }
+}
+
+/// The server selects like Amazon Route 53.
+#[test]
+fn eight_of_20_records_remove_no_node() {
+    let next = AtomicU8::new(0);
+    let server = FakeServer::start(move |_, answer| {
+        let first = next.fetch_add(7, Ordering::Relaxed) % 20;
+        (first..first + 8).for_each(|last| add_address(answer, last % 20));
+        answer.answers.iter_mut().for_each(|record| record.ttl = 0);
+    });
+    let options = json!({ "query": "api.example", "node_basename": "app", "family": "ipv4" });
+    let topology = Topology::start::<Dns>(&server.address(), options);
+    let views = std::iter::repeat_with(|| topology.0.next_view().unwrap()).take(100);
+    let complete = views.filter(|view| view.completeness == Completeness::Complete);
+    assert_eq!(complete.take(3).map(|view| view.nodes.len()).collect::<Vec<_>>(), [20; 3]);
 }

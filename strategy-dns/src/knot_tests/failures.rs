@@ -38,7 +38,7 @@ fn a_name_that_does_not_exist_has_no_nodes() {
     knot.change("example.", &["api 60 A"], &[]);
     let server = format!("api.example. at {}: NXDOMAIN", knot.address());
     topology.wait_complete(&[]);
-    topology.wait_degraded(&[], &[&server, "check the spelling", "publishNotReadyAddresses"]);
+    topology.wait_reason(&[], &[&server, "check the spelling", "publishNotReadyAddresses"]);
     knot.change("example.", &[], &["api 60 A 127.0.0.4"]);
     topology.wait_complete(&["app@127.0.0.4"]);
     topology.wait_healthy();
@@ -49,7 +49,7 @@ fn a_name_that_does_not_exist_has_no_nodes() {
 fn reports_the_reason_if_the_name_never_existed() {
     let knot = Knot::start(&[("example.", "")]);
     let topology = start(&knot.address());
-    topology.wait_degraded(&[], &["NXDOMAIN"]);
+    topology.wait_reason(&[], &["NXDOMAIN"]);
     knot.change("example.", &[], &["api 60 A 127.0.0.2"]);
     topology.wait_complete(&["app@127.0.0.2"]);
     topology.wait_healthy();
@@ -64,7 +64,7 @@ fn keeps_the_nodes_after_servfail() {
     knot.write_file("example.", "not a valid zone");
     knot.restart();
     let server = format!("api.example. (A, AAAA) at {}: SERVFAIL", knot.address());
-    topology.wait_degraded(&NODES, &[&server, "read the log of the DNS server"]);
+    topology.wait_reason(&NODES, &[&server, "read the log of the DNS server"]);
     knot.write_zone("example.", RECORDS);
     knot.reload();
     topology.wait_healthy();
@@ -79,7 +79,7 @@ fn keeps_the_nodes_after_refused() {
     topology.wait_complete(&NODES);
     knot.write_config(&["other."]);
     knot.reload();
-    topology.wait_degraded(
+    topology.wait_reason(
         &NODES,
         &[&format!("(A, AAAA) at {}: REFUSED", knot.address()), "check that the DNS server has the zone"],
     );
@@ -97,7 +97,7 @@ fn keeps_the_nodes_if_the_server_does_not_answer() {
     topology.wait_complete(&NODES);
     knot.pause();
     let port = format!("UDP port {} is open", knot.port());
-    topology.wait_degraded(&NODES, &[&format!("at {}: no answer within 300ms", knot.address()), &port]);
+    topology.wait_reason(&NODES, &[&format!("at {}: no answer within 300ms", knot.address()), &port]);
     knot.resume();
     topology.wait_healthy();
     topology.wait_complete(&NODES);
@@ -110,7 +110,7 @@ fn keeps_the_nodes_while_the_server_is_down() {
     let topology = start_with_short_timeout(&knot.address());
     topology.wait_complete(&NODES);
     knot.kill();
-    topology.wait_degraded(&NODES, &[&format!("api.example. (A, AAAA) at {}", knot.address())]);
+    topology.wait_reason(&NODES, &[&format!("api.example. (A, AAAA) at {}", knot.address())]);
     knot.restart();
     topology.wait_healthy();
     topology.wait_complete(&NODES);
@@ -132,7 +132,7 @@ fn queries_the_next_server_after_an_error() {
     topology.wait_healthy();
     knot.kill();
     let parts = [refusing.address() + ": REFUSED", unused + ": no answer", knot.address() + ": no answer"];
-    topology.wait_degraded(&NODES, &parts.each_ref().map(String::as_str));
+    topology.wait_reason(&NODES, &parts.each_ref().map(String::as_str));
 }
 
 /// The target of the alias does not exist, or the aliases form a loop.
@@ -143,15 +143,15 @@ fn reports_invalid_aliases() {
     let topology = start(&knot.address());
     topology.wait_complete(&NODES);
     knot.change("example.", &["api 60 A"], &["api 60 CNAME gone.example."]);
-    topology.wait_degraded(
+    topology.wait_reason(
         &NODES,
         &["api.example. (A, AAAA) at ", "NXDOMAIN for gone.example.", "correct the CNAME records"],
     );
     knot.change("example.", &["api 60 CNAME"], &["api 60 CNAME gone.other."]);
-    topology.wait_degraded(&NODES, &["NXDOMAIN for gone.other."]);
+    topology.wait_reason(&NODES, &["NXDOMAIN for gone.other."]);
     knot.change("example.", &["api 60 CNAME"], &["api 60 CNAME round.other."]);
     knot.change("other.", &[], &["round 60 CNAME api.example."]);
-    topology.wait_degraded(&NODES, &["more than 16 aliases in a row"]);
+    topology.wait_reason(&NODES, &["more than 16 aliases in a row"]);
     knot.change("example.", &["api 60 CNAME"], &["api 60 A 127.0.0.2", "api 60 A 127.0.0.3"]);
     topology.wait_healthy();
     topology.wait_complete(&NODES);
@@ -166,7 +166,7 @@ fn is_partial_if_one_ip_family_fails() {
     });
     let topology = start(&fake_server.address());
     topology.wait_partial(&["app@10.0.0.1"]);
-    topology.wait_degraded(&[], &[&format!("api.example. (AAAA) at {}: SERVFAIL", fake_server.address())]);
+    topology.wait_reason(&[], &[&format!("api.example. (AAAA) at {}: SERVFAIL", fake_server.address())]);
 }
 
 /// Some servers do this instead of returning an empty response.
@@ -179,7 +179,7 @@ fn is_partial_if_the_server_denies_the_name_for_one_ip_family() {
     });
     let topology = start(&fake_server.address());
     topology.wait_partial(&["app@10.0.0.1"]);
-    topology.wait_degraded(&[], &["although the same server has A records", "family = \"ipv4\""]);
+    topology.wait_reason(&[], &["although the same server has A records", "family = \"ipv4\""]);
 }
 
 /// A referral looks like an empty response.
@@ -191,7 +191,7 @@ fn a_referral_is_an_error() {
         answer.authorities.push(Record::from_rdata(name("example."), 60, RData::NS(NS(name("ns.example.")))));
     });
     let topology = start(&fake_server.address());
-    topology.wait_degraded(&[], &["only referred to other servers"]);
+    topology.wait_reason(&[], &["only referred to other servers"]);
     assert!(topology.0.reports().is_empty());
 }
 

@@ -79,10 +79,9 @@ impl Topology {
         }
     }
 
-    /// Waits until the topology is degraded for a reason with these parts. Checks that no node of `expected` was
-    /// removed.
+    /// Waits for a reason or a note with these parts. Checks that no node of `expected` was removed.
     #[track_caller]
-    fn wait_degraded(&self, expected: &[&str], parts: &[&str]) -> String {
+    fn wait_reason(&self, expected: &[&str], parts: &[&str]) -> String {
         let text = |reason: &Reason| format!("{reason}\n{}", reason.help().unwrap_or_default());
         let has_all = |reason: &Reason| parts.iter().all(|part| text(reason).contains(part));
         let is_wanted = |status: &InstanceStatus| status.reason.as_ref().is_some_and(has_all);

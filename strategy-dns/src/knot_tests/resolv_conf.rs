@@ -3,9 +3,17 @@
 use std::{fs, path::Path};
 
 use cluster_sdk::serde_json::{Value, json};
+use hickory_resolver::proto::{
+    op::{Message, ResponseCode},
+    rr::RecordType,
+};
 use test_support::write_file;
 
-use super::{Topology, server::Knot};
+use super::{
+    Topology,
+    fake_server::{FakeServer, add_address, fail, kind},
+    server::Knot,
+};
 use crate::Dns;
 
 fn start(file: &Path, query: &str) -> Topology {
@@ -16,7 +24,7 @@ fn start(file: &Path, query: &str) -> Topology {
 
 #[test]
 #[ignore = "needs knotd"]
-fn applies_the_search_list_and_ndots() {
+fn tries_a_name_with_a_dot_before_the_search_list() {
     let knot = Knot::start(&[
         ("a.example.", "api.x 60 A 127.0.0.2"),
         ("b.example.", "api 60 A 127.0.0.3\napi.x 60 A 127.0.0.4"),
@@ -26,28 +34,67 @@ fn applies_the_search_list_and_ndots() {
     let file = scratch.path().join("resolv.conf");
     let server = format!("nameserver [127.0.0.1]:{}\nsearch a.example b.example\n", knot.port());
     fs::write(&file, &server).unwrap();
-    // The default of ndots is 1: a name with one dot is first tried as absolute.
     start(&file, "api").wait_complete(&["app@127.0.0.3"]);
     start(&file, "api.x.").wait_complete(&["app@127.0.0.5"]);
+    // In libcluster 3.5.0, `ndots` has no effect.
+    write_file(&file, &format!("{server}options ndots:5\n"));
     let topology = start(&file, "api.x");
     topology.wait_complete(&["app@127.0.0.5"]);
-    write_file(&file, &format!("{server}options ndots:2\n"));
+    knot.change("x.", &["api 60 A"], &[]);
     topology.wait_complete(&["app@127.0.0.2"]);
     let missing = start(&file, "none.x");
-    missing.wait_degraded(&[], &["none.x.a.example., none.x.b.example., none.x. at 127.0.0.1:", "NXDOMAIN"]);
+    missing.wait_reason(&[], &["none.x., none.x.a.example., none.x.b.example. at 127.0.0.1:", "NXDOMAIN"]);
 }
 
+/// libcluster 3.5.0 finds the nodes in all these cases. For the first, see kubernetes-sigs/kind#1860.
+#[test]
+fn a_search_domain_hides_no_name() {
+    let behaviours: [(fn(&mut Message), &str); 4] = [
+        (|_| {}, ""),
+        (|answer| fail(answer, ResponseCode::ServFail), "SERVFAIL"),
+        (|answer| fail(answer, ResponseCode::Refused), "REFUSED"),
+        // The client ignores a response with another ID, so the domain is silent.
+        (|answer| answer.metadata.id ^= 1, "no answer"),
+    ];
+    for (behave, error) in behaviours {
+        let server =
+            FakeServer::start(move |question, answer| match question.queries[0].name().to_ascii().as_str() {
+                "app.n.svc.cluster.local." if kind(question) == RecordType::A => add_address(answer, 1),
+                "app.n.svc.cluster.local." => {}
+                name if name.ends_with("corp.test.") => behave(answer),
+                _ => fail(answer, ResponseCode::NXDomain),
+            });
+        let scratch = tempfile::tempdir().unwrap();
+        let file = scratch.path().join("resolv.conf");
+        let options = "search corp.test svc.cluster.local\noptions ndots:5 timeout:1 attempts:1";
+        fs::write(&file, format!("nameserver {}\n{options}\n", server.address())).unwrap();
+        let [complete, short, missing] =
+            ["app.n.svc.cluster.local", "app.n", "none.n"].map(|name| start(&file, name));
+        complete.wait_complete(&["app@10.0.0.1"]);
+        complete.wait_healthy();
+        short.wait_complete(&["app@10.0.0.1"]);
+        if !error.is_empty() {
+            short.wait_reason(&["app@10.0.0.1"], &["skipped app.n.corp.test. (A, AAAA) at ", error]);
+            missing.wait_reason(&[], &["none.n.corp.test. (A, AAAA) at ", error]);
+            assert!(missing.0.reports().is_empty(), "a failure is not an empty list");
+        }
+    }
+}
+
+/// The later name belongs to other nodes.
 #[test]
 #[ignore = "needs knotd"]
-fn the_search_ends_after_a_failure() {
-    let knot = Knot::start(&[("b.example.", "api 60 A 127.0.0.3")]);
+fn the_search_ends_if_the_name_in_use_fails() {
+    let knot = Knot::start(&[("a.example.", "api 60 A 127.0.0.2"), ("b.example.", "api 60 A 127.0.0.3")]);
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
     fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example b.example\n", knot.port()))
         .unwrap();
     let topology = start(&file, "api");
-    topology.wait_degraded(&[], &["api.a.example. (A, AAAA) at 127.0.0.1:", "REFUSED"]);
-    assert!(topology.0.reports().is_empty());
+    topology.wait_complete(&["app@127.0.0.2"]);
+    knot.write_config(&["b.example."]);
+    knot.reload();
+    topology.wait_reason(&["app@127.0.0.2"], &["api.a.example. (A, AAAA) at 127.0.0.1:", "REFUSED"]);
 }
 
 #[test]
@@ -66,14 +113,14 @@ fn uses_a_changed_file_and_reports_an_invalid_one() {
     fs::remove_file(&file).unwrap();
     let path = file.display().to_string();
     let expected = ["app@127.0.0.3"];
-    topology.wait_degraded(&expected, &[&format!("cannot read {path}: No such file"), "nameservers"]);
+    topology.wait_reason(&expected, &[&format!("cannot read {path}: No such file"), "nameservers"]);
     fs::write(&file, "nameserver dns.example\n").unwrap();
-    topology.wait_degraded(
+    topology.wait_reason(
         &expected,
         &[&format!("{path}: line 1: \"dns.example\" is not a valid name server address")],
     );
     write_file(&file, "search example\n");
-    topology.wait_degraded(&expected, &[&format!("{path}: no line begins with \"nameserver\"")]);
+    topology.wait_reason(&expected, &[&format!("{path}: no line begins with \"nameserver\"")]);
     write_file(&file, &naming(&first));
     topology.wait_complete(&["app@127.0.0.2"]);
     topology.wait_healthy();

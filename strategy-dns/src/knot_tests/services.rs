@@ -3,7 +3,7 @@
 use cluster_sdk::serde_json::json;
 
 use super::{Topology, server::Knot};
-use crate::KubernetesDnsSrv;
+use crate::{Dns, KubernetesDnsSrv};
 
 const ZONE: &str = "cluster.local.";
 
@@ -32,7 +32,7 @@ fn finds_changes_of_pods() {
     // The name disappears together with the last pod.
     knot.change(ZONE, &["app.prod.svc 60 SRV", "app-0.app.prod.svc 60 A"], &[]);
     topology.wait_complete(&[]);
-    topology.wait_degraded(&[], &["app.prod.svc.cluster.local. at 127.0.0.1:", "NXDOMAIN"]);
+    topology.wait_reason(&[], &["app.prod.svc.cluster.local. at 127.0.0.1:", "NXDOMAIN"]);
 }
 
 #[test]
@@ -42,4 +42,30 @@ fn uses_the_option_cluster_domain() {
     let options = json!({ "service": "app", "namespace": "prod", "application_name": "shop", "cluster_domain": "k8s.example" });
     let topology = Topology::start::<KubernetesDnsSrv>(&knot.address(), options);
     topology.wait_complete(&["shop@app-0.app.prod.svc.k8s.example"]);
+}
+
+/// With `resource_types: [:srv]`, `dns_cluster` 0.3 names each node after an address of a target.
+#[test]
+#[ignore = "needs knotd"]
+fn resolves_targets_to_addresses() {
+    let records = "app 60 SRV 0 1 1 a\napp 60 SRV 0 1 2 a\napp 60 SRV 0 1 1 b.other.\napp 60 SRV 0 1 1 missing\n\
+                   app 60 A 10.0.0.9\na 60 A 10.0.0.1\na 60 AAAA fd00::1";
+    let knot = Knot::start(&[("example.", records), ("other.", "b 60 A 10.0.0.2")]);
+    let start = |types, family| {
+        let options = json!({ "query": "app.example", "node_basename": "app", "resource_types": types, "family": family });
+        Topology::start::<Dns>(&knot.address(), options)
+    };
+    start(json!(["a", "srv"]), "both").wait_complete(&[
+        "app@10.0.0.1",
+        "app@10.0.0.2",
+        "app@10.0.0.9",
+        "app@fd00::1",
+    ]);
+    let topology = start(json!(["srv"]), "ipv4");
+    let nodes = ["app@10.0.0.1", "app@10.0.0.2"];
+    topology.wait_complete(&nodes);
+    topology.wait_reason(&nodes, &["skipped missing.example. at ", "NXDOMAIN"]);
+    knot.write_config(&["example."]);
+    knot.reload();
+    topology.wait_reason(&nodes, &["b.other. (A) at ", "REFUSED"]);
 }

@@ -36,6 +36,6 @@ fn a_truncated_response_without_tcp_is_a_failure() {
         "api.example. (A) at {}: the answer does not fit into UDP, and TCP failed",
         fake_server.address()
     );
-    topology.wait_degraded(&[], &[&failed, "refused", "TCP port"]);
+    topology.wait_reason(&[], &[&failed, "refused", "TCP port"]);
     assert!(topology.0.reports().is_empty());
 }

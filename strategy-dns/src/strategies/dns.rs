@@ -4,10 +4,10 @@ use cluster_sdk::{ConfigError, Context, LocalNode, Result, Strategy};
 
 use crate::{
     basename::Basename,
-    domain::Domains,
-    naming::{IpFamily, Naming},
+    naming::{IpFamily, Naming, ResourceType},
     options::dns_options,
-    poll::Poller,
+    poll::{Coverage, Poller},
+    query::Queries,
 };
 
 /// Strategy `dns`.
@@ -20,15 +20,21 @@ dns_options! {
     /// a response without an error and without addresses means that there are no nodes.
     pub struct DnsConfig {
         /// DNS name to look up, for example "app.example.com", or a list of names whose nodes are combined. A name with
-        /// a trailing dot is absolute. Otherwise the search list of `resolv_conf` applies. libcluster supports no list.
-        /// Required.
-        pub query: Domains,
+        /// a trailing dot is absolute. Otherwise the search list of `resolv_conf` applies. If the nodes of a name have
+        /// another basename, write it before the name: "worker@jobs.example.com". libcluster supports only one plain
+        /// name. Required.
+        pub query: Queries,
         /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@10.0.0.7`.
-        /// Required.
-        pub node_basename: Basename,
+        /// Default: the basename of the local node, as in `dns_cluster`.
+        #[serde(default)]
+        pub node_basename: Option<Basename>,
+        /// Types of records to look up: "a", "aaaa" and "srv". With "srv", each address of each target is a node, and
+        /// the ports are not used. Default `["a", "aaaa"]`, as in `dns_cluster`. Not in libcluster.
+        #[serde(default = "default_resource_types")]
+        pub resource_types: Vec<ResourceType>,
         /// IP family to look up: "both", "ipv4" (A records) or "ipv6" (AAAA records). Default "both" as in libcluster.
-        /// If the names have addresses of both families, choose one: otherwise each node is found under two names, but
-        /// has only one of them.
+        /// It also applies to the targets of SRV records. If the names have addresses of both families, choose one:
+        /// otherwise each node is found under two names, but has only one of them.
         #[serde(default = "default_family")]
         pub family: IpFamily,
         /// Whether a node is removed when its address is missing from the responses. Set false if each response has only
@@ -36,6 +42,10 @@ dns_options! {
         #[serde(default = "default_prune")]
         pub prune: bool,
     }
+}
+
+fn default_resource_types() -> Vec<ResourceType> {
+    vec![ResourceType::A, ResourceType::Aaaa]
 }
 
 fn default_family() -> IpFamily {
@@ -53,16 +63,20 @@ impl Strategy for Dns {
     fn validate(config: &DnsConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = config.common().errors();
         errors.extend(config.query.count_error().map(|message| ConfigError::new("query", message)));
+        if Naming::addresses(&config.resource_types, config.family).types().is_empty() {
+            let message = "has no type that can be looked up; write \"a\" for IPv4, \"aaaa\" for IPv6, or \"srv\", and check family";
+            errors.push(ConfigError::new("resource_types", message));
+        }
         errors
     }
 
     async fn run(config: DnsConfig, ctx: Context) -> Result<()> {
         let poller = Poller {
-            names: config.query.names(),
+            queries: config.query.with_basename(config.node_basename.as_ref()),
             resolver_config: config.common().resolver_config(),
             schedule: config.common().schedule(),
-            naming: Naming::Addresses(config.node_basename, config.family),
-            prune: config.prune,
+            naming: Naming::addresses(&config.resource_types, config.family),
+            coverage: if config.prune { Coverage::AllOrSelection } else { Coverage::Unknown },
         };
         poller.run(&ctx).await
     }

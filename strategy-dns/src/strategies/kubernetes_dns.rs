@@ -7,7 +7,8 @@ use crate::{
     domain::Domain,
     naming::{IpFamily, Naming},
     options::dns_options,
-    poll::Poller,
+    poll::{Coverage, Poller},
+    query::Query,
 };
 
 /// Strategy `kubernetes_dns`.
@@ -47,11 +48,14 @@ impl Strategy for KubernetesDns {
 
     async fn run(config: KubernetesDnsConfig, ctx: Context) -> Result<()> {
         let poller = Poller {
-            names: vec![config.service.name().clone()],
+            queries: vec![Query {
+                basename: Some(config.application_name.clone()),
+                domain: config.service.clone(),
+            }],
             resolver_config: config.common().resolver_config(),
             schedule: config.common().schedule(),
-            naming: Naming::Addresses(config.application_name, config.family),
-            prune: true,
+            naming: Naming::Addresses { types: config.family.types().to_vec(), family: config.family },
+            coverage: Coverage::All,
         };
         poller.run(&ctx).await
     }

@@ -7,7 +7,8 @@ use crate::{
     domain::{Domain, DomainError},
     naming::Naming,
     options::dns_options,
-    poll::Poller,
+    poll::{Coverage, Poller},
+    query::Query,
 };
 
 /// Strategy `kubernetes_dns_srv`.
@@ -61,12 +62,13 @@ impl Strategy for KubernetesDnsSrv {
     }
 
     async fn run(config: KubernetesDnsSrvConfig, ctx: Context) -> Result<()> {
+        let domain = config.lookup_name(environment())?;
         let poller = Poller {
-            names: vec![config.lookup_name(environment())?.name().clone()],
+            queries: vec![Query { basename: Some(config.application_name.clone()), domain }],
             resolver_config: config.common().resolver_config(),
             schedule: config.common().schedule(),
-            naming: Naming::Targets(config.application_name),
-            prune: true,
+            naming: Naming::Targets,
+            coverage: Coverage::All,
         };
         poller.run(&ctx).await
     }

@@ -49,7 +49,6 @@ fn reports_missing_and_misspelled_keys() {
     let found = errors::<Dns>(json!({ "quary": "app", "poll_interval": 5000 }));
     assert!(found.iter().any(|error| error.contains("did you mean `query`")), "{found:#?}");
     assert!(found.iter().any(|error| error.contains("did you mean `polling_interval`")), "{found:#?}");
-    assert!(found.iter().any(|error| error.contains("node_basename")), "{found:#?}");
     let found = errors::<KubernetesDnsSrv>(json!({ "service": "app" }));
     for key in ["namespace", "application_name"] {
         assert!(found.iter().any(|error| error.contains(key)), "{found:#?}");
@@ -79,6 +78,9 @@ fn reports_invalid_values() {
         &["node_basename: \"app@\" cannot be the first part of a node name"],
     );
     check(&json!({ "node_basename": "" }), &["node_basename: \"\" cannot be the first part of a node name"]);
+    check(&json!({ "query": ["a", "@b"] }), &["query[1]: \"\" cannot be the first part of a node name"]);
+    check(&json!({ "resource_types": [] }), &["resource_types: has no type"]);
+    check(&json!({ "resource_types": ["a"], "family": "ipv6" }), &["resource_types: has no type"]);
     check(&json!({ "family": "inet" }), &["family: "]);
     check(&json!({ "polling_interval": 5 }), &["polling_interval: 5ms is too short; write at least 100ms"]);
     check(&json!({ "nameservers": [] }), &["nameservers: is empty"]);
