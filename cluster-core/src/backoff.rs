@@ -26,6 +26,10 @@ pub struct Backoff {
 }
 
 impl Backoff {
+    /// Default for attempts to connect a node. A source such as DNS does not report that a node can be reached again, so
+    /// the cap decides how fast a cluster heals. libcluster repeats its attempts every 5 s.
+    pub const CONNECT: Self = Self { first: Duration::from_millis(500), cap: Duration::from_secs(2) };
+
     /// Returns the wait after `failures` consecutive failures. `random` is a number from 0 to 1.
     #[must_use]
     pub fn wait(&self, failures: u32, random: f64) -> Duration {

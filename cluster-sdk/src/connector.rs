@@ -64,6 +64,7 @@ pub trait Connector: Sized + 'static {
     /// Options of the connector. Users see the doc comments of the type and its fields.
     type Config: DeserializeOwned + JsonSchema;
     /// Whether connections stay open after the connector ends, such as connections between BEAM nodes.
+    /// The daemon trusts such connections: a member is up immediately, even if its last connection was short.
     const CONNECTIONS_PERSIST: bool = false;
     /// Whether the connector connects by address. If so, a change of a node's addresses causes a new
     /// connection.

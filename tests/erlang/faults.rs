@@ -44,7 +44,6 @@ fn simultaneous_connections_result_in_one() {
         assert_eq!(beam.eval(&format!("erlang:disconnect_node('{other}').")), "true", "round {round}");
         wait_connected(pairs.iter().map(|pair| &pair.beam));
     }
-    // After several short connections, the members are only up when the last connection is 10 s old.
     wait_formed(&pairs);
 }
 

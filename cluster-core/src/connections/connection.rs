@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Time after which a connection is stable. If a connection ends earlier, the back-off grows, and the next connection
-/// counts as up only after this time.
+/// counts as up only after this time, unless the connections of its connector persist.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Number of attempts that are kept for each connection.
 const ATTEMPTS_KEPT_MAX: usize = 8;

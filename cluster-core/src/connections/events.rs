@@ -56,10 +56,11 @@ impl Connector {
             let random = self.random.f64();
             wait = if is_ours { Duration::ZERO } else { self.spec.retry.wait(1, random) };
         }
+        let is_damped = !self.spec.connections_persist;
         self.update(node, |connection| {
             connection.set_down(reason.clone(), now);
             connection.failures = if is_short { connection.failures.saturating_add(1) } else { 0 };
-            connection.is_unstable = is_short;
+            connection.is_unstable = is_short && is_damped;
             connection.state = State::Down { due: later(now.instant, wait) };
         });
         self.reconcile(node, now);

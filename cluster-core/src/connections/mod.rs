@@ -2,7 +2,8 @@
 //!
 //! The first attempt for a node starts immediately, however many other attempts are in progress. Later attempts follow
 //! with a growing back-off, indefinitely. If a connection ended within [`STABLE_AFTER`], the back-off is not reset, and
-//! the next connection counts as up only after that time.
+//! the next connection counts as up only after that time: a proxy can accept connections for a dead node. Connections
+//! that persist count immediately, because their owner, such as an Erlang node, has completed a handshake.
 
 mod connection;
 mod connector;

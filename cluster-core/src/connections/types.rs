@@ -29,6 +29,7 @@ pub struct ConnectorSpec {
     /// Whether it connects to addresses, so a node with another address is connected again.
     pub uses_addresses: bool,
     /// Whether connections outlive the connector. When it restarts, their state is unknown until it reports them.
+    /// Such a connection counts as up immediately, even after a short one.
     pub connections_persist: bool,
     /// Maximum number of operations that start within a quarter of a second.
     pub dials_max: usize,

@@ -55,7 +55,7 @@ pub use self::{
     lints::warnings,
     load::{CONFIG_BYTES_MAX, check},
     node::NodeConfig,
-    options::{Options, Prune, Restart, Retry},
+    options::{ConnectRetry, Options, Prune, Restart, Retry},
     ready::ReadyConfig,
     settings::{ApiConfig, Config, ReloadConfig},
     state::StateConfig,

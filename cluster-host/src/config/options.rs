@@ -39,7 +39,7 @@ pub struct Options {
     /// separate process.
     pub isolation: IsolationConfig,
     /// Time between two attempts to connect a node.
-    pub retry: Retry,
+    pub retry: ConnectRetry,
     /// Number of attempts to connect that may start within a quarter of a second. So slow attempts delay no other node.
     pub dials_max: NonZeroUsize,
     /// Time limit for making or closing a connection.
@@ -81,6 +81,21 @@ pub struct Retry {
     pub cap: ConfigDuration,
 }
 
+/// [`Retry`] with the defaults for connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct ConnectRetry {
+    /// Time after the first failure. It doubles with each further one.
+    #[serde(deserialize_with = "positive")]
+    #[schemars(with = "ConfigDuration")]
+    pub first: ConfigDuration,
+    /// Longest time. With a longer one, a cluster heals later, and refusing nodes log less.
+    #[serde(deserialize_with = "positive")]
+    #[schemars(with = "ConfigDuration")]
+    pub cap: ConfigDuration,
+}
+
 /// `prune`: when to remove nodes that the strategy no longer reports. Either `"never"` or a table.
 ///
 /// # Examples
@@ -114,7 +129,7 @@ struct PruneTable {
 
 impl Options {
     /// Returns the options that a connector depends on.
-    pub(super) fn connection_options(&self) -> (Retry, NonZeroUsize, ConfigDuration, ConfigDuration) {
+    pub(super) fn connection_options(&self) -> (ConnectRetry, NonZeroUsize, ConfigDuration, ConfigDuration) {
         (self.retry, self.dials_max, self.deadline, self.list_interval)
     }
 
@@ -134,7 +149,7 @@ impl Default for Options {
             // Even with random variation, a strategy that always fails stays below 3 restarts in 5 s.
             restart_delay: ConfigDuration::from_secs(2),
             isolation: IsolationConfig::default(),
-            retry: Retry::default(),
+            retry: ConnectRetry::default(),
             dials_max: NonZeroUsize::MIN.saturating_add(15),
             deadline: ConfigDuration::from_secs(5),
             list_interval: ConfigDuration::from_secs(30),
@@ -194,6 +209,18 @@ impl From<Retry> for Backoff {
     /// If `first` is greater than `cap`, it becomes `cap`.
     fn from(retry: Retry) -> Self {
         Self { first: retry.first.get().min(retry.cap.get()), cap: retry.cap.get() }
+    }
+}
+
+impl Default for ConnectRetry {
+    fn default() -> Self {
+        Self { first: Backoff::CONNECT.first.into(), cap: Backoff::CONNECT.cap.into() }
+    }
+}
+
+impl From<ConnectRetry> for Backoff {
+    fn from(ConnectRetry { first, cap }: ConnectRetry) -> Self {
+        Retry { first, cap }.into()
     }
 }
 

@@ -105,6 +105,29 @@ fn a_node_that_connects_during_an_attempt_is_up() {
     );
 }
 
+/// An Erlang node reports a connection only after the handshake, so no proxy can feign it.
+#[test]
+fn a_persistent_connection_is_up_immediately_after_a_short_one() {
+    check(
+        [topology("t", ERL), complete("t", "a"), ok(ERL, "a"), down(ERL, "a"), up(ERL, "a")],
+        expect![[r#"
+            topology t by erl
+                0.0 topology_changed t
+                0.0 -> erl list
+            t is [a]
+                0.0 node_discovered a discovered t=connecting
+                0.0 topology_changed t
+                0.0 -> erl connect a
+            erl answers a ok
+                0.0 node_up a up t=up
+            erl down a
+                0.0 node_down a down t=down: it broke
+            erl up a
+                0.0 node_up a up t=up
+        "#]],
+    );
+}
+
 /// The next attempt waits until the current one has ended.
 #[test]
 fn a_node_has_one_operation_at_a_time() {

@@ -88,7 +88,7 @@ impl Scenario {
                 connections_persist: self.connect == Connect::Beam,
                 dials_max: 16,
                 deadline: Duration::from_secs(5),
-                retry: Backoff::default(),
+                retry: Backoff::CONNECT,
                 list_interval: None,
             });
         }

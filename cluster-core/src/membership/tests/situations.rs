@@ -260,7 +260,8 @@ fn the_network_is_split_for_two_hours() {
     cluster.crash(NINE);
     cluster.wait(7_200);
     cluster.accept(NINE);
-    cluster.wait(35);
+    // An attempt that hangs, and the wait after it.
+    cluster.wait(8);
     cluster.check(NINE);
 }
 
