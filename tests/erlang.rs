@@ -11,6 +11,7 @@ mod examples;
 mod faults;
 mod kubernetes;
 mod leaving;
+mod pauses;
 mod refusals;
 mod rolling;
 mod sidecar;

@@ -31,6 +31,32 @@ fn reports_another_cookie_of_a_member() {
     assert!(a.beam.nodes().is_empty());
 }
 
+/// DNS yields addresses, but the node was started with another host in its name.
+#[test]
+#[ignore = "needs erlang"]
+fn reports_the_name_of_a_node_that_has_another_one() {
+    let site = Site::new();
+    let _b = site.beam("b@h1.test", &[]);
+    let a = site.pair(A, &[], &by_epmd(&[B]), "");
+    wait_refused(&a.host, B, &["b@h1.test answers at 127.0.0.1:"]);
+}
+
+#[test]
+#[ignore = "needs erlang"]
+fn reasons_are_true_with_ipv6() {
+    let site = Site::new();
+    // The epmd of the site listens only on IPv4.
+    let port = free_port().to_string();
+    let node = "b@::1";
+    let ipv6 = ["-proto_dist", "inet6_tcp", "-kernel", "inet_dist_use_interface", "{0,0,0,0,0,0,0,1}"];
+    let b = site.beam(node, &[&ipv6[..], &["-erl_epmd_port", &port]].concat());
+    let _a = site.beam(A, &["-erl_epmd_port", &port, "-kernel", "inet_dist_use_interface", "{127,0,0,1}"]);
+    let host = site.host(A, &by_epmd(&[node]), &format!("port = {port}"));
+    wait_refused(&host, node, &["-proto_dist inet6_tcp"]);
+    b.eval("erlang:set_cookie(vanilla).");
+    wait_refused(&host, node, &["rejected the cookie"]);
+}
+
 /// The reason shows whether the node is not registered or epmd does not run, with the address of epmd. The Erlang node
 /// does not receive the names, because it would store them.
 #[test]

@@ -4,6 +4,7 @@ mod attach;
 mod connected_nodes;
 mod node_settings;
 mod node_watcher;
+mod pauses;
 mod sent_names;
 mod session;
 
@@ -146,10 +147,14 @@ impl SidecarState {
     /// Handles a new session. All further reports are about this node.
     fn handle_session(&self, session: &Rc<Session>) {
         let creation = session.creation();
-        if self.creation.replace(Some(creation)).is_some_and(|before| before != creation) {
-            let fresh = self.ctx().new_generation();
-            self.ctx.replace(fresh);
-            self.names.clear();
+        match self.creation.replace(Some(creation)) {
+            Some(before) if before == creation => session.handle_local_pause(),
+            Some(_) => {
+                let fresh = self.ctx().new_generation();
+                self.ctx.replace(fresh);
+                self.names.clear();
+            }
+            None => {}
         }
         session.begin(self.ctx());
         self.attachment.send_replace(Attachment::Attached(Rc::clone(session)));

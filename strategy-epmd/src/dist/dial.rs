@@ -9,6 +9,7 @@ use std::{
 
 use cluster_sdk::NodeName;
 use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpStream, lookup_host},
     time::{Instant, timeout_at},
 };
@@ -61,6 +62,7 @@ pub(crate) enum DialError {
 pub(crate) enum Stage {
     Lookup,
     Connect,
+    Probe,
     Tls,
     Handshake,
 }
@@ -94,14 +96,20 @@ impl Dialer {
         self.try_addresses(node, within, async |at, progress| self.connect(at, hello, progress).await).await
     }
 
-    /// Checks that epmd knows the node, or that the port of all nodes answers at its address.
+    /// Checks that the node runs: opens its port, closes the sending side, and waits until the node closes too. The
+    /// kernel accepts connections for a paused node, but does not close them. The node logs nothing, with and without
+    /// TLS.
     ///
     /// # Errors
     /// [`DialError`].
-    pub(crate) async fn find(&self, node: &NodeName, within: Duration) -> Result<(), DialError> {
-        self.try_addresses(node, within, async |at, progress| match self.port {
-            Some(_) => open(at, progress).await.map(drop),
-            None => Ok(()),
+    pub(crate) async fn probe(&self, node: &NodeName, within: Duration) -> Result<(), DialError> {
+        self.try_addresses(node, within, async |at, progress| {
+            let mut stream = open(at, progress).await?;
+            progress.at(Stage::Probe, at);
+            // A reset is an answer too.
+            drop(stream.shutdown().await);
+            drop(stream.read_u8().await);
+            Ok(())
         })
         .await
     }
@@ -202,6 +210,7 @@ impl fmt::Display for Stage {
         f.write_str(match self {
             Self::Lookup => "looking up the node",
             Self::Connect => "connecting",
+            Self::Probe => "checking that the node is not paused",
             Self::Tls => "starting TLS, which a node without -proto_dist inet_tls does not support",
             Self::Handshake => "performing the handshake",
         })

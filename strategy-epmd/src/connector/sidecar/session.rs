@@ -11,13 +11,14 @@ use std::{
 use cluster_sdk::{ConnectorContext, LocalIdentity, NodeName, Outcome, Reason};
 use tokio::{
     sync::{Notify, mpsc},
-    time::{Instant, interval_at, timeout},
+    time::{Instant, interval_at, sleep, timeout},
 };
 
 use super::{
     connected_nodes::{ConnectedNodes, ConnectionChanges},
     node_settings::NodeSettings,
     node_watcher::{self, NodeEvent},
+    pauses::Pauses,
     sent_names::{NAMES_MAX, SentNames},
 };
 use crate::{
@@ -27,16 +28,17 @@ use crate::{
     },
     dist::{
         connection::TickTime,
-        dial::{Dialer, is_long},
+        dial::{DialError, Dialer, is_long},
         rpc::{Rpc, RpcError},
         term::{Pid, Term},
     },
+    epmd::EpmdError,
 };
 
 /// Time between two complete lists of the connected nodes. Changes in between arrive as events.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
-/// Time limit for the check that a node exists.
-const FIND_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for the check that a node runs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for the request to connect a node. An unreachable node takes 7 s (`net_setuptime` of the BEAM node).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(9);
 /// Time without a response after which this node starts its own attempt, to find out the reason.
@@ -71,6 +73,7 @@ pub(super) struct Session {
     rpc: Rc<Rpc>,
     watcher: Pid,
     nodes: RefCell<ConnectedNodes>,
+    pauses: RefCell<Pauses>,
     /// Set when the connections are first reported.
     ctx: RefCell<Option<ConnectorContext>>,
     /// Notified after each complete list of the nodes.
@@ -86,6 +89,7 @@ impl Session {
             rpc,
             watcher,
             nodes: RefCell::default(),
+            pauses: RefCell::default(),
             ctx: RefCell::default(),
             list_received: Notify::new(),
             requested_at: Cell::new(None),
@@ -117,6 +121,11 @@ impl Session {
     pub(super) fn begin(&self, ctx: ConnectorContext) {
         ctx.set_connections(&self.nodes.borrow().reported());
         self.ctx.replace(Some(ctx));
+    }
+
+    /// Handles a sign that the BEAM node has just continued after a pause.
+    pub(super) fn handle_local_pause(&self) {
+        self.pauses.borrow_mut().local_continued = Some(Instant::now());
     }
 
     /// Handles the events of the BEAM node until the connection ends. Returns the reason.
@@ -181,6 +190,8 @@ impl Session {
     }
 
     fn report(&self, change: &ConnectionChanges, reason: &str) {
+        change.down.iter().for_each(|node| self.pauses.borrow_mut().set_suspect(node, true));
+        change.up.iter().for_each(|node| self.pauses.borrow_mut().set_suspect(node, false));
         if let Some(ctx) = &*self.ctx.borrow() {
             change.down.iter().for_each(|node| ctx.connection_down(node, reason));
             change.up.iter().for_each(|node| ctx.connection_up(node));
@@ -219,8 +230,8 @@ impl Session {
         if self.nodes.borrow().is_connected(node) {
             return Outcome::Done;
         }
-        if let Err(error) = self.info.dialer.find(node, FIND_TIMEOUT).await {
-            return Outcome::Unreachable(reason(&error).into());
+        if let Err(reason) = self.wait_until_safe(node).await {
+            return Outcome::Unreachable(reason.into());
         }
         if !names.add(node) {
             let reason =
@@ -239,16 +250,38 @@ impl Session {
                 found = &mut diagnosis => match found {
                     Some(reason) => return Outcome::Unreachable(reason.into()),
                     // This node can connect, so the response of the BEAM node may still be positive.
-                    None => return self.connect_outcome(connecting.await, async { None }).await,
+                    None => return self.connect_outcome(node, connecting.await, async { None }).await,
                 },
             },
         };
-        self.connect_outcome(answer, diagnosis).await
+        self.connect_outcome(node, answer, diagnosis).await
+    }
+
+    /// Checks that both nodes run, and waits if one of them may have just continued after a pause.
+    async fn wait_until_safe(&self, node: &NodeName) -> Result<(), String> {
+        let probed = Instant::now();
+        if let Err(error) = self.info.dialer.probe(node, PROBE_TIMEOUT).await {
+            let is_silent =
+                matches!(error, DialError::Timeout { .. } | DialError::Epmd(EpmdError::Timeout { .. }));
+            self.pauses.borrow_mut().set_suspect(node, is_silent);
+            return Err(reason(&error));
+        }
+        if self.disconnect_risk().is_some() {
+            // A paused local node would carry out the request to connect as soon as it continues.
+            let local = self.rpc.call("erlang", "node", vec![], PROBE_TIMEOUT).await;
+            local.map_err(|error| error.to_string())?;
+            let wait = self.pauses.borrow().wait(node, probed, Instant::now());
+            if !wait.is_zero() {
+                sleep(wait).await;
+            }
+        }
+        Ok(())
     }
 
     /// Converts the response of the BEAM node. If it is negative, `diagnosis` returns the reason.
     async fn connect_outcome(
         &self,
+        node: &NodeName,
         answer: Result<Term, RpcError>,
         diagnosis: impl Future<Output = Option<String>>,
     ) -> Outcome {
@@ -260,8 +293,13 @@ impl Session {
             Ok(_false) => Outcome::Unreachable(match diagnosis.await {
                 Some(reason) => reason.into(),
                 None => {
+                    let help = if node.host().contains(':') {
+                        "start all nodes with -proto_dist inet6_tcp, and read the logs of both nodes"
+                    } else {
+                        "read the logs of both nodes"
+                    };
                     Reason::new(format!("cluster-host can connect to the node, but {} cannot", self.name()))
-                        .with_help("read the logs of both nodes")
+                        .with_help(help)
                 }
             }),
             Err(RpcError::Ended) => Outcome::NotPartOfNetwork(RpcError::Ended.to_string().into()),
