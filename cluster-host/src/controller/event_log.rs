@@ -1,6 +1,6 @@
 //! Logs one line for each event, so that the log contains the history of the cluster.
 
-use cluster_core::{Event, EventKind, Health, Reason, Snapshot};
+use cluster_core::{Event, EventKind, Health, MemberState, Reason, Snapshot};
 use tracing::{debug, info, warn};
 
 /// Logs an event. Events that an operator can act on are warnings.
@@ -12,6 +12,7 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
     match event.kind {
         EventKind::NodeDiscovered => debug!(topology, node, "node discovered"),
         EventKind::NodeUp => info!(topology, node, "node up"),
+        EventKind::NodeDown if is_leaving(event, after) => info!(topology, node, reason, "node down"),
         EventKind::NodeDown => warn!(topology, node, reason, help, "node down"),
         EventKind::NodeLeft => info!(topology, node, reason, "node left"),
         EventKind::NodeUpdated => debug!(topology, node, reason, "node updated"),
@@ -33,4 +34,10 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
             }
         }
     }
+}
+
+/// Whether the node of an event leaves, or is no longer reported. A node that fails stays a member.
+fn is_leaving(event: &Event, after: &Snapshot) -> bool {
+    let member = event.node.as_ref().and_then(|node| after.members.get(node));
+    member.is_none_or(|member| member.state == MemberState::Leaving)
 }
