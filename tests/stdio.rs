@@ -95,6 +95,30 @@ fn the_parent_process_connects_the_nodes() {
     assert_eq!(parent.next("node_down")["reason"], "connection_closed");
 }
 
+/// The parent process computes a result and sends changes at the same time, so a change can overtake a result.
+#[test]
+fn a_result_does_not_override_a_later_loss_of_the_connection() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let mut parent = Parent::start(&plugins, &start_message(&json!([])));
+    let (list, connect) = (parent.next("list"), parent.next("connect"));
+    parent.send(&json!({ "type": "connection_down", "node": APP, "reason": "connection_closed" }));
+    parent.send(&json!({ "type": "result", "id": list["id"], "nodes": [APP] }));
+    parent.send(&json!({ "type": "result", "id": connect["id"] }));
+    assert_eq!(parent.next("connect_failed")["member"]["state"], "discovered");
+}
+
+#[test]
+fn the_daemon_answers_pings_and_cancels_requests_after_their_deadline() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let mut start = start_message(&json!([]));
+    start["config"]["topologies"]["t"]["opts"]["deadline"] = json!("100ms");
+    let mut parent = Parent::start(&plugins, &start);
+    parent.send(&json!({ "type": "ping" }));
+    parent.next("pong");
+    let id = parent.next("connect")["id"].clone();
+    while parent.next("cancel")["id"] != id {}
+}
+
 #[test]
 fn the_daemon_continues_after_a_crash_and_ends_with_its_parent_process() {
     let plugins = Plugins::with(&[FAULTY]);

@@ -51,6 +51,8 @@ enum Message {
     ConnectionDown { node: NodeName, reason: String },
     /// A request for the text of `cluster-host explain`.
     Explain { node: String },
+    /// A check that the daemon does not hang.
+    Ping,
     /// The local node ends, and the other nodes must know.
     Leave,
 }
@@ -124,6 +126,11 @@ fn handle_messages(runtime: &Handle, host: &HostHandle) -> ParentExit {
             Ok(Message::Explain { node }) => {
                 let text = runtime.block_on(explain(host, &node));
                 drop(send(&json!({ "type": "explanation", "node": node, "text": text })));
+            }
+            Ok(Message::Ping) => {
+                if runtime.block_on(host.is_alive()) {
+                    drop(send(&json!({ "type": "pong" })));
+                }
             }
             Ok(Message::Leave) => return ParentExit::Leave,
             Err(error) => warn!(%error, "a message of the parent process is invalid"),

@@ -187,7 +187,7 @@ impl HostHandle {
     }
 
     /// Whether the controller responds.
-    pub(super) async fn is_alive(&self) -> bool {
+    pub(crate) async fn is_alive(&self) -> bool {
         self.request(Command::Ping).await.is_some()
     }
 

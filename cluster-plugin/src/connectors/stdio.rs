@@ -4,7 +4,7 @@
 //! [`handle_result`] and [`handle_connection`].
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fmt,
     io::{self, Write as _},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
@@ -25,11 +25,24 @@ static PARENT: OnceLock<Mutex<Parent>> = OnceLock::new();
 struct Parent {
     /// Number of the last request of any connector.
     last_request: u64,
-    /// Requests without a result.
-    requests: HashMap<u64, oneshot::Sender<OperationResult>>,
+    /// Requests in progress.
+    requests: HashMap<u64, Pending>,
     /// Running connectors.
     connectors: Vec<Weak<ConnectorContext>>,
 }
+
+/// Request in progress.
+struct Pending {
+    /// Receiver of the result, until it has arrived.
+    result: Option<oneshot::Sender<OperationResult>>,
+    /// Node of the request. A request for the list concerns all nodes.
+    node: Option<NodeName>,
+    /// Nodes whose connections ended after the request. The result can be older than that.
+    lost: HashSet<NodeName>,
+}
+
+/// Ends the request with this number when it is dropped. Without a result, the parent process receives `cancel`.
+struct RequestGuard(u64);
 
 /// The process that started `cluster-host run --stdio` connects the nodes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
@@ -76,7 +89,7 @@ pub fn enable() {
 
 /// Handles the result of a request.
 pub fn handle_result(id: u64, result: OperationResult) {
-    if let Some(request) = parent().and_then(|mut parent| parent.requests.remove(&id)) {
+    if let Some(request) = parent().and_then(|mut parent| parent.requests.get_mut(&id)?.result.take()) {
         // The request may have exceeded its deadline.
         drop(request.send(result));
     }
@@ -84,7 +97,14 @@ pub fn handle_result(id: u64, result: OperationResult) {
 
 /// Handles a connection that the parent process opened, or that was closed for a reason.
 pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
-    let Some(parent) = parent() else { return };
+    let Some(mut parent) = parent() else { return };
+    for request in parent.requests.values_mut() {
+        if state.is_ok() {
+            request.lost.remove(node);
+        } else if request.node.as_ref().is_none_or(|own| own == node) {
+            request.lost.insert(node.clone());
+        }
+    }
     for connector in parent.connectors.iter().filter_map(Weak::upgrade) {
         match state {
             Ok(()) => connector.connection_up(node),
@@ -128,44 +148,77 @@ impl Connector for Stdio {
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
-        self.request("connect", Some(node.name())).await.into()
+        let (result, lost) = self.request("connect", Some(node.name())).await;
+        match result.into() {
+            Outcome::Done if !lost.is_empty() => {
+                Outcome::Unreachable("the connection ended immediately".into())
+            }
+            outcome => outcome,
+        }
     }
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
-        self.request("disconnect", Some(node)).await.into()
+        self.request("disconnect", Some(node)).await.0.into()
     }
 
     async fn list(&self) -> Result<Option<Vec<NodeName>>> {
-        let OperationResult { error, nodes, .. } = self.request("list", None).await;
+        let (OperationResult { error, nodes, .. }, lost) = self.request("list", None).await;
         if let Some(error) = error {
             return Err(anyhow!(error));
         }
         // Connections to other nodes, such as remote shells, can have names that are not valid here.
-        Ok(nodes.map(|nodes| nodes.iter().filter_map(|name| NodeName::try_new(name).ok()).collect()))
+        let connected = |name: &String| NodeName::try_new(name).ok().filter(|node| !lost.contains(node));
+        Ok(nodes.map(|nodes| nodes.iter().filter_map(connected).collect()))
     }
 }
 
 impl Stdio {
-    async fn request(&self, kind: &'static str, node: Option<&NodeName>) -> OperationResult {
-        self.try_request(kind, node).await.unwrap_or_else(|error| OperationResult {
-            error: Some(format!("the parent process does not respond: {error}")),
-            ..OperationResult::default()
+    /// Returns the result of a request, and [`Pending::lost`].
+    async fn request(
+        &self,
+        kind: &'static str,
+        node: Option<&NodeName>,
+    ) -> (OperationResult, HashSet<NodeName>) {
+        self.try_request(kind, node).await.unwrap_or_else(|error| {
+            let error = Some(format!("the parent process does not respond: {error}"));
+            (OperationResult { error, ..OperationResult::default() }, HashSet::new())
         })
     }
 
-    async fn try_request(&self, kind: &'static str, node: Option<&NodeName>) -> Result<OperationResult> {
+    async fn try_request(
+        &self,
+        kind: &'static str,
+        node: Option<&NodeName>,
+    ) -> Result<(OperationResult, HashSet<NodeName>)> {
         let (sender, result) = oneshot::channel();
         let id = {
             let mut parent = parent().context("there is none")?;
-            // These requests exceeded their deadlines.
-            parent.requests.retain(|_, request| !request.is_closed());
             parent.last_request = parent.last_request.wrapping_add(1);
             let id = parent.last_request;
-            parent.requests.insert(id, sender);
+            parent
+                .requests
+                .insert(id, Pending { result: Some(sender), node: node.cloned(), lost: HashSet::new() });
             id
         };
+        let guard = RequestGuard(id);
         send(&Request { kind, id, node: node.map(NodeName::as_str), label: self.config.label.as_deref() })?;
-        Ok(result.await?)
+        let result = result.await?;
+        Ok((result, guard.take().map(|request| request.lost).unwrap_or_default()))
+    }
+}
+
+impl RequestGuard {
+    fn take(&self) -> Option<Pending> {
+        parent()?.requests.remove(&self.0)
+    }
+}
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        if self.take().is_some_and(|request| request.result.is_some()) {
+            // An error means that the parent process has ended.
+            drop(send(&Request { kind: "cancel", id: self.0, node: None, label: None }));
+        }
     }
 }
 
