@@ -25,7 +25,7 @@ defmodule ClusterHost do
         }
 
   @doc "Returns a child specification for a supervisor."
-  defdelegate child_spec(options), to: :cluster_host
+  def child_spec(options), do: %{:cluster_host.child_spec(options) | id: __MODULE__}
 
   @doc "Starts the cluster. If `cluster-host` cannot run, the log has the reason, and the start is repeated."
   defdelegate start_link(options), to: :cluster_host

@@ -1,7 +1,7 @@
 %% Runs cluster-host as part of an Erlang node. `docs/child-process.md` of cluster-host describes the messages between both.
 %%
-%% The process ends with this server, because its standard input is closed then. If it ends earlier, it is started again with the
-%% last members, so that the application notices nothing.
+%% The process ends with this server, because its standard input is closed then. If it ends earlier or hangs, it is started again
+%% with the last members, so that the application notices nothing.
 -module(cluster_host).
 -behaviour(gen_server).
 
@@ -20,15 +20,30 @@
 -define(RESTART_MS_MAX, 60000).
 %% Time limit for sending the leave message.
 -define(LEAVE_MS_MAX, 4000).
+%% The process receives a ping with each tick, and hangs if it does not answer for this number of ticks. Ticks are counted instead
+%% of time, so that a pause of the whole machine is not taken for a hang.
+-define(TICK_MS, 1000).
+-define(UNANSWERED_TICKS_MAX, 10).
 -define(AWAIT_INTERVAL_MS, 50).
 %% Callers of `explain` that wait for an answer. Earlier ones have exceeded their time limit.
 -define(EXPLAINING_MAX, 100).
 -define(NOT_RUNNING, <<"cluster-host does not run: see the log of this node">>).
 
 -record(state, {
-    options :: options(),
-    functions :: map(),
+    options :: cluster_host_secret:hidden(options()),
+    functions :: cluster_host_secret:hidden(map()),
     port :: port() | undefined,
+    %% Name of this node at the last start of the process.
+    local :: node() | undefined,
+    unanswered_ticks = 0 :: non_neg_integer(),
+    %% Time of the last tick, and of the last one that was late because this node was paused.
+    ticked = erlang:monotonic_time(millisecond) :: integer(),
+    continued :: integer() | undefined,
+    %% Running requests by their processes.
+    requests = #{} :: #{pid() => map()},
+    %% Members that may be paused, because their connection was lost or the last attempt got no answer.
+    suspects = #{} :: #{binary() => true},
+    telemetry :: pid(),
     %% Beginning of an incomplete line.
     line = [] :: iodata(),
     %% Time of the last start, and number of restarts in a row.
@@ -44,7 +59,7 @@
 
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Options) ->
-    #{id => ?MODULE, start => {?MODULE, start_link, [Options]}}.
+    #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}}.
 
 -spec start_link(options()) -> {ok, pid()} | {error, term()}.
 start_link(Options) ->
@@ -81,12 +96,17 @@ await_until(Count, Deadline) ->
 explain(Node) ->
     gen_server:call(?MODULE, {explain, atom_to_binary(Node, utf8)}).
 
-init(Options) ->
+init(Given) ->
+    Options = cluster_host_secret:reveal(Given),
     process_flag(trap_exit, true),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
-    _ = code:ensure_loaded(telemetry),
+    erlang:send_after(?TICK_MS, self(), tick),
     self() ! start,
-    {ok, #state{options = Options, functions = cluster_host_config:functions(Options)}}.
+    {ok, #state{
+        options = cluster_host_secret:hide(Options),
+        functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
+        telemetry = cluster_host_telemetry:start_link()
+    }}.
 
 handle_call(members, _From, #state{members = Members} = State) ->
     {reply, lists:map(fun cluster_host_event:member/1, maps:values(Members)), State};
@@ -98,11 +118,12 @@ handle_call({explain, _}, _From, #state{port = undefined} = State) ->
     {reply, ?NOT_RUNNING, State};
 handle_call({explain, Node}, From, #state{explaining = Explaining} = State) ->
     send(#{type => explain, node => Node}, State),
-    {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}}.
+    {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}};
+handle_call(_, _From, State) ->
+    {reply, {error, unknown_call}, State}.
 
-handle_cast({result, Port, Result}, #state{port = Port} = State) ->
-    send(Result, State),
-    {noreply, State};
+handle_cast({result, Pid, Result}, State) ->
+    {noreply, finish_request(Pid, Result, State)};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -125,22 +146,26 @@ handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     {noreply, restart("cluster-host ended with status ~b", [Status], State)};
 handle_info({'EXIT', Port, Reason}, #state{port = Port} = State) ->
     {noreply, restart("cluster-host closed its standard input: ~tp", [Reason], State)};
+handle_info({'EXIT', Pid, _}, #state{telemetry = Pid} = State) ->
+    {noreply, State#state{telemetry = cluster_host_telemetry:start_link()}};
+handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_map_key(Pid, Requests) ->
+    {noreply, finish_request(Pid, #{error => <<"the process of the function ended: ", (reason(Reason))/binary>>}, State)};
+handle_info(tick, State) ->
+    erlang:send_after(?TICK_MS, self(), tick),
+    Continued = continued(State),
+    {noreply, watch(State#state{ticked = erlang:monotonic_time(millisecond), continued = Continued})};
 handle_info({nodeup, Node, _}, State) when Node =:= node() ->
     self() ! start,
     {noreply, State};
 handle_info({nodeup, Node, _}, State) ->
     send(#{type => connection_up, node => Node}, State),
-    {noreply, State};
-handle_info({nodedown, Node, Info}, #state{port = Port} = State) ->
+    {noreply, set_suspect(atom_to_binary(Node, utf8), false, State)};
+%% The distribution was stopped. The process starts again when the node has a name again.
+handle_info({nodedown, Node, _}, #state{local = Node, members = Members} = State) ->
+    {noreply, lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{}))};
+handle_info({nodedown, Node, Info}, State) ->
     send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info))}, State),
-    case is_port(Port) andalso not is_alive() of
-        true ->
-            %% It starts again when the node has a name again.
-            port_close(Port),
-            {noreply, State#state{port = undefined}};
-        false ->
-            {noreply, State}
-    end;
+    {noreply, set_suspect(atom_to_binary(Node, utf8), true, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
 handle_info(_, State) ->
@@ -152,19 +177,23 @@ terminate(_Reason, #state{port = Port} = State) ->
             send(#{type => leave}, State),
             receive
                 {Port, {exit_status, _}} -> ok
-            after ?LEAVE_MS_MAX -> ok
+            after ?LEAVE_MS_MAX -> kill(Port)
             end;
         false ->
             ok
-    end.
+    end,
+    close(State).
 
 is_stopping() ->
     element(1, init:get_status()) =:= stopping.
 
-start(#state{options = Options, members = Members} = State) ->
-    Started = State#state{started = erlang:monotonic_time(millisecond)},
+start(#state{members = Members} = State) ->
+    Options = cluster_host_secret:reveal(State#state.options),
+    Started = State#state{started = erlang:monotonic_time(millisecond), local = node()},
     {Program, Plugins} = cluster_host_config:program(Options),
-    Settings = [{args, ["run", "--stdio", "--plugins", Plugins]}, {line, ?LINE_BYTES}, binary, exit_status],
+    %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
+    Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
+    Settings = [{args, ["run", "--stdio", "--plugins", Plugins]}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
     try
         Config = cluster_host_config:new(Options),
         Running = Started#state{port = open_port({spawn_executable, Program}, Settings)},
@@ -182,21 +211,42 @@ incarnation() ->
     Start = erlang:system_info(start_time) + erlang:time_offset(),
     erlang:convert_time_unit(Start, native, millisecond).
 
-restart(Format, Arguments, #state{started = Started, restarts = Previous, explaining = Explaining} = State) ->
+restart(Format, Arguments, #state{started = Started, restarts = Previous} = State) ->
     HasRun = erlang:monotonic_time(millisecond) - Started > ?RESTART_MS_MAX,
     Restarts = case HasRun of true -> 0; false -> Previous end,
     Wait = min(?RESTART_MS_MIN bsl min(2 * Restarts, 16), ?RESTART_MS_MAX),
     is_stopping() orelse logger:error(Format ++ "; next start in ~b ms", Arguments ++ [Wait]),
     erlang:send_after(Wait, self(), start),
-    [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
-    State#state{port = undefined, line = [], restarts = Restarts + 1, explaining = []}.
+    close(State#state{restarts = Restarts + 1}).
 
-%% A message that cluster-host does not read in time is lost, so that this server never waits for it.
+%% Closes the standard input of the process, and ends all work for it.
+close(#state{port = Port, requests = Requests, explaining = Explaining} = State) ->
+    try port_close(Port) catch error:badarg -> false end,
+    [exit(Pid, kill) || Pid <- maps:keys(Requests)],
+    [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
+    State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = []}.
+
+watch(#state{port = undefined} = State) ->
+    State;
+watch(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = State) ->
+    kill(Port),
+    restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
+watch(#state{unanswered_ticks = Ticks} = State) ->
+    send(#{type => ping}, State),
+    State#state{unanswered_ticks = Ticks + 1}.
+
+%% The program of a port leads a process group. The group also contains cluster-host if the program is a script.
+kill(Port) ->
+    case erlang:port_info(Port, os_pid) of
+        {os_pid, Pid} -> os:cmd("kill -s KILL -- -" ++ integer_to_list(Pid));
+        undefined -> ok
+    end.
+
 send(_, #state{port = undefined}) ->
     false;
 send(Message, #state{port = Port}) ->
     try
-        port_command(Port, [cluster_host_json:encode(Message), $\n], [nosuspend])
+        port_command(Port, [cluster_host_json:encode(Message), $\n])
     catch
         %% The port has ended, and its last message is on the way.
         error:badarg -> false
@@ -214,6 +264,8 @@ handle_line(Line, State) ->
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text}, State) ->
     logger:log(log_level(Level), "cluster-host: ~ts", [Text]),
     State;
+handle_message(#{<<"type">> := <<"pong">>}, State) ->
+    State#state{unanswered_ticks = 0};
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
     [gen_server:reply(From, Text) || {_, From} <- Answered],
@@ -221,28 +273,57 @@ handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">>
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
     New = maps:from_list([{Name, Member} || #{<<"name">> := Name} = Member <- List]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));
-handle_message(#{<<"id">> := Id} = Request, #state{port = Port, functions = Functions} = State) ->
-    Topology = maps:get(maps:get(<<"label">>, Request, nil), Functions),
-    Server = self(),
-    spawn(fun() ->
-        Result = cluster_host_connector:run(Request, Topology),
-        gen_server:cast(Server, {result, Port, Result#{type => result, id => Id}})
-    end),
-    State;
+handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = Requests} = State) ->
+    Cancelled = [Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id],
+    [exit(Pid, kill) || Pid <- Cancelled],
+    State#state{requests = maps:without(Cancelled, Requests)};
+handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) ->
+    Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
+    {Server, Marked} = {self(), Request#{suspect => is_suspect(maps:get(<<"node">>, Request, nil), State)}},
+    Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
+    State#state{requests = Requests#{Pid => Request}};
 handle_message(#{<<"node">> := Node} = Event, State) when Node =/= nil ->
     handle_event(Event, State);
 handle_message(_, State) ->
     State.
 
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
-    #{type := Type} = Translated = cluster_host_event:new(Event),
+    Translated = cluster_host_event:new(Event),
     [Pid ! {?MODULE, Translated} || Pid <- maps:keys(State#state.subscribers)],
-    erlang:function_exported(telemetry, execute, 3) andalso
-        telemetry:execute([?MODULE, Type], #{system_time => erlang:system_time()}, Translated),
-    State#state{members = case Member of nil -> maps:remove(Node, Members); _ -> Members#{Node => Member} end}.
+    cluster_host_telemetry:notify(State#state.telemetry, Translated),
+    case Member of
+        nil -> set_suspect(Node, false, State#state{members = maps:remove(Node, Members)});
+        _ -> State#state{members = Members#{Node => Member}}
+    end.
 
-reason(Reason) when is_atom(Reason) -> Reason;
-reason(Reason) -> unicode:characters_to_binary(io_lib:format("~tp", [Reason])).
+finish_request(Pid, Result, State) ->
+    case maps:take(Pid, State#state.requests) of
+        {#{<<"id">> := Id} = Request, Requests} ->
+            send((maps:remove(suspect, Result))#{type => result, id => Id}, State),
+            set_suspect(maps:get(<<"node">>, Request, nil), is_map_key(suspect, Result), State#state{requests = Requests});
+        %% The request was cancelled.
+        error ->
+            State
+    end.
+
+set_suspect(Node, true, #state{members = Members, suspects = Suspects} = State) when is_map_key(Node, Members) ->
+    State#state{suspects = Suspects#{Node => true}};
+set_suspect(Node, _, #state{suspects = Suspects} = State) ->
+    State#state{suspects = maps:remove(Node, Suspects)}.
+
+%% Whether a node, or this node, may have just continued after a pause.
+is_suspect(Node, #state{suspects = Suspects} = State) ->
+    Continued = continued(State),
+    is_map_key(Node, Suspects) orelse is_integer(Continued) andalso erlang:monotonic_time(millisecond) - Continued < ?TICK_MS.
+
+%% Returns when this node last continued after a pause. If the next tick is overdue, that is now.
+continued(#state{ticked = Ticked, continued = Continued}) ->
+    case erlang:monotonic_time(millisecond) of
+        Now when Now - Ticked > 2 * ?TICK_MS -> Now;
+        _ -> Continued
+    end.
+
+reason(Reason) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
 
 log_level(<<"trace">>) -> debug;
 log_level(<<"warn">>) -> warning;

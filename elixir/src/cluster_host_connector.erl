@@ -2,23 +2,32 @@
 -module(cluster_host_connector).
 -export([run/2]).
 
--define(EPMD_TIMEOUT_MS, 2000).
+%% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that it is connected to.
+%% Over a new connection, these reports make `global` disconnect the healthy nodes from each other. This is the time that the
+%% node has for its reports before it is connected.
+-define(SETTLE_MS, 1000).
+%% A node that answers a probe later may have continued during the probe.
+-define(PROMPT_MS_MAX, 250).
+%% Functions that are known to use the Erlang distribution.
+-define(DISTRIBUTION, [{net_kernel, connect_node, []}, {net_kernel, hidden_connect_node, []}, {'Elixir.Node', connect, []}]).
 
 %% Carries out a request of cluster-host with the functions of its topology, and returns the result.
+%%
+%% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result has this key if the
+%% node does not answer.
 -spec run(map(), cluster_host_config:functions()) -> map().
 run(Request, Functions) ->
     try
         operate(Request, Functions)
     catch
-        _:Reason -> #{error => text("~tp", [Reason])}
+        Class:Reason:Stack -> #{error => failure(Class, Reason, Stack)}
     end.
 
 operate(#{<<"type">> := <<"connect">>} = Request, #{connect := Connect}) ->
     Node = node_name(Request),
-    case call(Connect, [Node]) of
-        true -> #{};
-        false -> #{error => unreachable_reason(Node)};
-        Other -> #{error => text("~tp", [Other])}
+    case lists:member(Connect, ?DISTRIBUTION) andalso not lists:member(Node, nodes(connected)) of
+        true -> probe_and_connect(Node, Connect, maps:get(suspect, Request, false));
+        false -> connect(Node, Connect, unknown)
     end;
 operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}) ->
     case Disconnect =:= {erlang, disconnect_node, []} andalso prevents_partitions() of
@@ -30,6 +39,25 @@ operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}
     end;
 operate(#{<<"type">> := <<"list">>}, #{list_nodes := List}) ->
     #{nodes => call(List, [])}.
+
+probe_and_connect(Node, Connect, IsSuspect) ->
+    case timer:tc(cluster_host_probe, probe, [Node]) of
+        {_, {silent, Reason}} ->
+            #{error => text("~ts", [Reason]), suspect => true};
+        {Microseconds, {answered, _} = Probed} when IsSuspect; Microseconds > 1000 * ?PROMPT_MS_MAX ->
+            prevents_partitions() andalso timer:sleep(?SETTLE_MS),
+            connect(Node, Connect, Probed);
+        %% Erlang decides whether the node can be connected. The probe only explains a failure.
+        {_, Probed} ->
+            connect(Node, Connect, Probed)
+    end.
+
+connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
+    case {call(Connect, [Node]), Probed} of
+        {true, _} -> #{};
+        {false, _} when Probed =/= unknown -> #{error => unreachable_reason(Node, Probed)};
+        {Other, _} -> #{error => text("~ts returned ~0tP", [function_name(Module, Function, [Node | Arguments]), Other, 10])}
+    end.
 
 node_name(#{<<"node">> := Node}) ->
     cluster_host_event:atom(Node).
@@ -44,17 +72,30 @@ prevents_partitions() ->
         application:get_env(kernel, connect_all, true).
 
 %% Finds out why Erlang returned `false`.
-unreachable_reason(Node) ->
-    [Name, Host] = string:split(atom_to_list(Node), "@"),
-    case is_long(Node) =:= is_long(node()) andalso (net_kernel:epmd_module()):port_please(Name, Host, ?EPMD_TIMEOUT_MS) of
-        false ->
+unreachable_reason(Node, Probed) ->
+    case {is_long(Node) =:= is_long(node()), Probed} of
+        {false, _} ->
             text("~ts has a short host name and the other node a long one, or the reverse; start all nodes with --name", [node()]);
-        {port, Port, _} ->
-            text("port ~b of ~ts cannot be reached, or the node refuses the connection; compare the cookies, and read its log", [
-                Port, Host
-            ]);
-        _ ->
-            text("~ts is not registered at epmd on ~ts, or this epmd cannot be reached", [Name, Host])
+        {true, {absent, Reason}} ->
+            text("~ts", [Reason]);
+        {true, {answered, Address}} ->
+            text("~ts", [cluster_host_probe:refusal(Node, Address)])
+    end.
+
+%% Describes an exception. The arguments of functions are left out, because they can be secrets.
+failure(error, undef, [{Module, Function, Arguments, _} | _]) ->
+    text("the function ~ts does not exist", [function_name(Module, Function, Arguments)]);
+failure(Class, Reason, [{Module, Function, Arguments, _} | _]) ->
+    text("~ts failed: ~ts ~0tP", [function_name(Module, Function, Arguments), Class, Reason, 10]);
+failure(Class, Reason, _) ->
+    text("~ts ~0tP", [Class, Reason, 10]).
+
+function_name(Module, Function, Arguments) when is_list(Arguments) ->
+    function_name(Module, Function, length(Arguments));
+function_name(Module, Function, Arity) ->
+    case atom_to_list(Module) of
+        "Elixir." ++ Name -> text("~ts.~ts/~b", [Name, Function, Arity]);
+        Name -> text("~ts:~ts/~b", [Name, Function, Arity])
     end.
 
 %% Long host names have a dot, or are IPv6 addresses.

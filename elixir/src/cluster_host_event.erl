@@ -23,11 +23,16 @@ member(#{<<"name">> := Name, <<"state">> := State, <<"topologies">> := Topologie
 %% Returns the events that lead from one member list to another. Both are maps of members by their names.
 -spec differences(map(), map()) -> [map()].
 differences(Old, New) ->
-    Left = [event(<<"node_left">>, Name, nil) || Name <- maps:keys(maps:without(maps:keys(New), Old))],
-    Left ++ lists:append([difference(maps:get(Name, Old, nil), Member) || {Name, Member} <- maps:to_list(New)]).
+    Names = maps:keys(maps:without(maps:keys(New), Old)) ++ maps:keys(New),
+    lists:append([difference(maps:get(Name, Old, nil), maps:get(Name, New, nil)) || Name <- Names]).
 
 difference(Member, Member) ->
     [];
+difference(#{<<"state">> := <<"up">>} = Old, nil) ->
+    Down = Old#{<<"state">> := <<"down">>},
+    difference(Old, Down) ++ difference(Down, nil);
+difference(#{<<"name">> := Name}, nil) ->
+    [event(<<"node_left">>, Name, nil)];
 difference(Old, #{<<"name">> := Name, <<"state">> := State} = New) ->
     Type =
         case {Old, State} of
@@ -40,7 +45,7 @@ difference(Old, #{<<"name">> := Name, <<"state">> := State} = New) ->
     [event(Type, Name, New)].
 
 event(Type, Name, Member) ->
-    #{<<"type">> => Type, <<"node">> => Name, <<"member">> => Member}.
+    #{<<"type">> => Type, <<"node">> => Name, <<"member">> => Member, <<"reason">> => nil}.
 
 atom_keys(Map) ->
     maps:from_list([{atom(Key), Value} || {Key, Value} <- maps:to_list(Map)]).

@@ -1,11 +1,29 @@
-%% The JSON of messages, because OTP has no module for it before version 27.
-%%
-%% Objects are maps with binary keys, and null is `nil`. `decode` reads what cluster-host writes: no white space between
-%% tokens, no fractions, and characters outside of ASCII unescaped.
+%% The JSON of messages. Objects are maps with binary keys, and null is `nil`.
 -module(cluster_host_json).
 -export([encode/1, decode/1]).
 
 -spec encode(term()) -> iodata().
+%% Fails if the text is not valid JSON.
+-spec decode(binary()) -> term().
+
+-if(?OTP_RELEASE >= 27).
+
+encode(Value) ->
+    json:encode(Value, fun
+        (nil, _) -> <<"null">>;
+        (null, _) -> <<"\"null\"">>;
+        (Other, Encode) -> json:encode_value(Other, Encode)
+    end).
+
+decode(Text) ->
+    {Value, ok, <<>>} = json:decode(Text, ok, #{null => nil}),
+    Value.
+
+-else.
+
+%% Earlier versions of OTP have no module `json`. This `decode` reads what cluster-host writes: no white space between tokens, no
+%% fractions, and characters outside of ASCII unescaped.
+
 encode(nil) -> <<"null">>;
 encode(Value) when is_boolean(Value) -> atom_to_binary(Value, utf8);
 encode(Value) when is_atom(Value) -> encode(atom_to_binary(Value, utf8));
@@ -22,8 +40,6 @@ escape($\\) -> <<"\\\\">>;
 escape(Character) when Character < 32 -> io_lib:format("\\u~4.16.0b", [Character]);
 escape(Character) -> Character.
 
-%% Fails if the text is not such JSON.
--spec decode(binary()) -> term().
 decode(Text) ->
     {Value, <<>>} = value(Text),
     Value.
@@ -69,3 +85,5 @@ unescape(Character) -> Character.
 
 integer(<<Digit, Rest/binary>>, Number) when Digit >= $0, Digit =< $9 -> integer(Rest, Number * 10 + Digit - $0);
 integer(Rest, Number) -> {Number, Rest}.
+
+-endif.

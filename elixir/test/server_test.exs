@@ -1,0 +1,153 @@
+defmodule ServerTest do
+  @moduledoc "The running server: its members stay true, and it behaves like other processes of OTP."
+  use ExUnit.Case, async: true
+  import TestNode
+
+  @secret "hunter2-hunter2"
+
+  setup do
+    config = [
+      multicast_if: "127.0.0.1",
+      secret: "#{@secret}#{System.unique_integer()}",
+      heartbeat_interval: 500
+    ]
+
+    %{options: [topologies: [shop: [strategy: "gossip", config: config]]]}
+  end
+
+  defp start_two(options) do
+    nodes = for name <- ~w(a b), do: start_clustered(name, options)
+    for node <- nodes, do: assert(call(node, ClusterHost, :await_members, [2, 60_000]) == :ok)
+    nodes
+  end
+
+  defp state(node, other) do
+    Enum.find_value(call(node, ClusterHost, :members, []), &(&1.name == other.name && &1.state))
+  end
+
+  defp log(node) do
+    :ok = call(node, :logger_std_h, :filesync, [:default])
+    File.read!(node.log)
+  end
+
+  # Loads a module with one function, given in Erlang, on a node.
+  defp load(node, module, function) do
+    {:ok, tokens, _} = :erl_scan.string(to_charlist(function))
+    {:ok, {:function, _, name, arity, _} = form} = :erl_parse.parse_form(tokens)
+
+    {:ok, _, code} =
+      :compile.forms([{:attribute, 1, :module, module}, {:attribute, 1, :export, [{name, arity}]}, form])
+
+    {:module, _} = call(node, :code, :load_binary, [module, ~c"test", code])
+  end
+
+  test "no member is up while the distribution is stopped", %{options: options} do
+    [_, b] = start_two(options)
+    # Only a distribution that was started at run time can be stopped.
+    {:ok, peer, _} =
+      :peer.start_link(%{connection: :standard_io, wait_boot: 60_000, args: [~c"-setcookie", ~c"test"]})
+
+    c = %{peer: peer, name: :"c#{System.unique_integer([:positive])}@127.0.0.1"}
+    call(c, :code, :add_paths, [call(b, :code, :get_path, [])])
+    {:ok, _} = call(c, :net_kernel, :start, [[c.name, :longnames]])
+    start_child(c, ClusterHost.child_spec(options))
+    assert call(c, ClusterHost, :await_members, [3, 60_000]) == :ok
+    follow(c)
+
+    :ok = call(c, :net_kernel, :stop, [])
+    wait_until(fn -> call(c, ClusterHost, :members, []) == [] end)
+    assert for({type, node} <- events(c), node == b.name, do: type) == [:node_down, :node_left]
+    {:ok, _} = call(c, :net_kernel, :start, [[c.name, :longnames]])
+    assert call(c, ClusterHost, :await_members, [3, 60_000]) == :ok
+  end
+
+  test "a cluster-host that hangs is replaced", %{options: options} do
+    [a, b] = start_two(options)
+    frozen = daemon(a)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
+    kill([b.pid])
+    wait_until(fn -> state(a, b) == :down end)
+    wait_for_end(frozen)
+    assert log(a) =~ "cluster-host did not answer"
+  end
+
+  test "a lost connection is reported, however many messages wait for cluster-host", %{options: options} do
+    # No list of the connections repairs a lost message.
+    [a, b] = start_two(put_in(options[:topologies][:shop][:opts], list_interval: "1h"))
+    frozen = daemon(a)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
+    # A pipe of Linux holds 64 KiB.
+    other = {:nodedown, :"#{String.duplicate("x", 200)}@127.0.0.1", [nodedown_reason: :connection_closed]}
+
+    call(a, :lists, :zipwith, [
+      &:erlang.send/2,
+      List.duplicate(:cluster_host, 1000),
+      List.duplicate(other, 1000)
+    ])
+
+    kill([b.pid])
+    wait_for_cluster([a])
+    System.cmd("kill", ["-CONT", "#{frozen}"])
+    wait_until(fn -> state(a, b) == :down end)
+  end
+
+  test "the status and crash reports contain no secret", %{options: options} do
+    a = start("a")
+    :ok = call(a, :logger, :set_primary_config, [:level, :info])
+    :ok = call(a, :logger, :update_handler_config, [:default, %{filters: [], filter_default: :log}])
+    start_child(a, ClusterHost.child_spec(options))
+    refute inspect(call(a, :sys, :get_status, [:cluster_host]), limit: :infinity) =~ @secret
+    :ok = call(a, :sys, :terminate, [:cluster_host, :crash])
+    wait_until(fn -> log(a) =~ "child_terminated" end)
+    refute log(a) =~ @secret
+  end
+
+  test "an unknown call is an error of the caller", %{options: options} do
+    a = start_clustered("a", options)
+    assert call(a, :gen_server, :call, [:cluster_host, :which_children]) == {:error, :unknown_call}
+  end
+
+  test "the child has the id ClusterHost", %{options: options} do
+    assert Supervisor.child_spec({ClusterHost, options}, []).id == ClusterHost
+  end
+
+  test "a telemetry handler can call members()", %{options: options} do
+    a = start("a")
+    # The library telemetry 1.x calls the handlers in the process that calls `execute`.
+    load(a, :telemetry, "execute(Event, _, _) -> persistent_term:put(Event, length(cluster_host:members())).")
+    start_child(a, ClusterHost.child_spec(options))
+    start_clustered("b", options)
+    wait_until(fn -> call(a, :persistent_term, :get, [[:cluster_host, :node_up], 0]) == 2 end)
+  end
+
+  test "a connect function that never returns leaves no process" do
+    a = start("a")
+
+    load(
+      a,
+      :stuck,
+      "connect(_) -> persistent_term:put(stuck, [self() | persistent_term:get(stuck, [])]), timer:sleep(infinity)."
+    )
+
+    topology = [
+      strategy: "epmd",
+      config: [hosts: ["b@127.0.0.1"]],
+      connect: {:stuck, :connect, []},
+      opts: [deadline: "200ms"]
+    ]
+
+    start_child(a, ClusterHost.child_spec(topologies: [shop: topology]))
+    callers = fn -> call(a, :persistent_term, :get, [:stuck, []]) end
+    wait_until(fn -> length(callers.()) >= 2 end)
+    refute call(a, :erlang, :is_process_alive, [List.last(callers.())])
+  end
+
+  test "a node that leaves causes no warning", %{options: options} do
+    [a, b] = start_two(options)
+    stop(b)
+    wait_until(fn -> state(a, b) == nil end)
+    wait_for_cluster([a])
+    refute log(a) =~ "node down"
+    refute File.read!(b.log) =~ "cluster-host"
+  end
+end
