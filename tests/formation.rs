@@ -1,6 +1,6 @@
 //! The strategy `gossip`: daemons on one machine find each other, and detect which nodes leave and return.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::TcpListener};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -242,4 +242,18 @@ fn ignores_nodes_outside_of_the_allowed_networks() {
     let all = [ALICE, BOB, "eve@203.0.113.1"];
     bob.wait_up(&all);
     eve.wait_up(&all);
+}
+
+/// Regular heartbeats are an hour apart, so only a requested one can allow the second connection. The service of a node
+/// has no connection to other nodes, so its daemon does not detect the loss.
+#[test]
+fn a_lost_connection_is_made_again_without_a_regular_heartbeat() {
+    let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let options = "heartbeat_interval = \"1h\"\nheartbeat_timeout = \"6h\"";
+    let connect = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+    let alice = lan.start_with(lan.config(ALICE, options).replace("\"none\"", &connect));
+    let _bob = lan.start(BOB, options);
+    alice.wait_up(&[ALICE, BOB]);
+    drop(service.accept().unwrap());
+    alice.wait("a new connection", |view| view.events_of("node_up", BOB).count() == 2);
 }

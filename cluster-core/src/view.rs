@@ -66,7 +66,8 @@ pub struct Changes {
     pub ttl: Option<Duration>,
     /// Nodes that are new or changed, or that sent a heartbeat.
     pub upserts: NodeList,
-    /// Nodes that have left. They are removed immediately. A node that is merely missing does not belong here.
+    /// Nodes that have left the part, or without a part, the complete source. They are removed immediately, unless
+    /// another part reports them. A node that is merely missing does not belong here.
     pub removals: NodeList,
 }
 

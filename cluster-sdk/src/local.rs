@@ -34,6 +34,14 @@ pub struct LocalNode {
     /// Whether the node is part of the cluster now. If not, do not announce it. Do not announce that it
     /// leaves either, because it may return at any time.
     pub present: bool,
+    /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of the
+    /// strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection is made again
+    /// only after the next regular heartbeat.
+    ///
+    /// The value is the time since which the node is unreachable, in milliseconds since 1970. It stays the same if a
+    /// name returns after a failed attempt.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub solicited: BTreeMap<String, u64>,
 }
 
 /// Identity of the local node, reported by a connector with
@@ -120,6 +128,7 @@ impl Default for LocalNode {
             addresses: Vec::new(),
             attributes: BTreeMap::new(),
             present: true,
+            solicited: BTreeMap::new(),
         }
     }
 }

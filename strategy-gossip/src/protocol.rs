@@ -65,6 +65,8 @@ pub struct Protocol {
     peers: Peers,
     replays: Replays,
     schedule: Schedule,
+    /// Nodes from which a heartbeat is requested together with the next own one.
+    solicitations: BTreeSet<String>,
     /// Current request for the member list.
     fetch: Option<Fetch>,
     fetched_at: Option<Instant>,
@@ -88,6 +90,7 @@ impl Protocol {
             peers: Peers::new(config),
             replays: Replays::new(config.max_clock_skew.get(), now.wall),
             schedule: Schedule::new(now.instant),
+            solicitations: BTreeSet::new(),
             fetch: None,
             fetched_at: None,
             requested_pages: Vec::new(),
@@ -105,8 +108,16 @@ impl Protocol {
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
     pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
         let name = local.name.clone().filter(|_| local.present);
+        let new = local.solicited.keys().filter(|name| !self.local.solicited.contains_key(*name));
+        self.solicitations.extend(new.cloned());
+        self.solicitations.retain(|name| local.solicited.contains_key(name));
+        let previous = std::mem::replace(&mut self.local.solicited, local.solicited.clone());
+        let is_only_solicited = previous != local.solicited && self.local == local;
+        // libcluster ignores solicitations, but connects the sender of a heartbeat.
+        if !is_only_solicited || !self.solicitations.is_empty() {
+            self.schedule.request(now);
+        }
         self.local = local;
-        self.schedule.request(now);
         let Some(name) = name else {
             self.record = None;
             return Ok(());
@@ -193,6 +204,12 @@ impl Protocol {
                 PeerUpdate::Changed | PeerUpdate::Renewed => return Received::Leave,
                 refused => refused,
             },
+            Content::Solicit(to) => {
+                if self.local.name.as_ref().is_some_and(|name| name.as_str() == to) {
+                    self.schedule.request(now.instant);
+                }
+                PeerUpdate::Renewed
+            }
             Content::Request(request) => {
                 self.handle_request(sender, request);
                 PeerUpdate::Renewed
@@ -286,6 +303,8 @@ impl Protocol {
             let members = self.peers.members();
             let heartbeat = Heartbeat { node: record, interval: Some(interval), members };
             contents.extend([Content::Heartbeat(heartbeat), Content::ForLibcluster]);
+            let solicitations = std::mem::take(&mut self.solicitations);
+            contents.extend(solicitations.into_iter().map(|to| Content::Solicit(to.into())));
         }
         contents.extend(self.poll_request(now.instant));
         for (to, after) in std::mem::take(&mut self.requested_pages) {

@@ -89,8 +89,7 @@ impl<H: ReportSink> Reporter<H> {
         if let Some(watcher) = state.watchers.get_mut(&id) {
             watcher.is_listed = true;
         }
-        let part = state.part(scope);
-        self.report_left(state, update.left, part);
+        self.report_left(state, update.left);
         self.report_all(state);
     }
 
@@ -149,27 +148,26 @@ impl<H: ReportSink> Reporter<H> {
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
         let NodeChanges { changed, left, missing } = update;
         if state.refused.is_some() || !missing.is_empty() || (was_empty && !changed.is_empty()) {
-            self.report_left(state, left, part);
+            self.report_left(state, left);
             return self.report_all(state);
         }
-        let upserts = state.table.nodes(&changed);
-        self.apply(state, upserts, left, part);
+        let upserts = state.table.nodes(&changed).into_iter().collect();
+        self.report_left(state, left);
+        self.apply(state, Changes { part, upserts, ..Changes::default() });
     }
 
-    fn report_left(&self, state: &mut State, left: Vec<NodeName>, part: Part) {
+    /// Reports nodes that no namespace has any more. The report has no part, so that they leave all parts.
+    fn report_left(&self, state: &mut State, left: Vec<NodeName>) {
+        let removals = left.into_iter().map(Node::new).collect();
+        self.apply(state, Changes { removals, ..Changes::default() });
+    }
+
+    fn apply(&self, state: &mut State, changes: Changes) {
         // After a refusal only a complete view is accepted.
-        if state.refused.is_none() {
-            self.apply(state, Vec::new(), left, part);
-        }
-    }
-
-    fn apply(&self, state: &mut State, upserts: Vec<Node>, left: Vec<NodeName>, part: Part) {
-        if upserts.is_empty() && left.is_empty() {
+        if state.refused.is_some() || (changes.upserts.is_empty() && changes.removals.is_empty()) {
             return;
         }
-        let upserts = upserts.into_iter().collect();
-        let removals = left.into_iter().map(Node::new).collect();
-        state.refused = self.sink.apply(Changes { part, ttl: None, upserts, removals }).err();
+        state.refused = self.sink.apply(changes).err();
         self.show(state);
     }
 

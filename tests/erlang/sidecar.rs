@@ -162,6 +162,26 @@ fn a_node_restarts_without_its_daemon() {
     c.beam.wait_nodes([A, B]);
 }
 
+/// A node with the name and the cookie of a crashed node is not connected, because it sends no heartbeats to this
+/// cluster. libcluster 3.5.0 does not connect it either.
+#[test]
+#[ignore = "needs erlang"]
+fn a_foreign_node_with_the_name_of_a_crashed_node_is_not_connected() {
+    let site = Site::new();
+    let gossip =
+        site.by_gossip().replace("heartbeat_interval", "heartbeat_timeout = \"5s\", heartbeat_interval");
+    let [a, mut b] = [A, B].map(|node| site.pair(node, &[], &gossip, ""));
+    wait_formed([&a, &b]);
+    b.host.kill();
+    b.beam.kill();
+    b.beam.restart();
+    a.host.wait("b to be silent", |view| !view.members[B]["topologies"][0]["removed_at"].is_null());
+    assert_eq!(a.host.view().events_of("node_up", B).count(), 1);
+    b.beam.wait_nodes::<&str>([]);
+    b.host.restart();
+    wait_formed([&a, &b]);
+}
+
 #[test]
 #[ignore = "needs erlang"]
 fn the_daemon_connects_its_node_again_after_a_restart() {

@@ -25,7 +25,7 @@ const ATTEMPTS_KEPT_MAX: usize = 8;
 pub(crate) enum Wanted {
     /// No topology reports the node.
     No,
-    /// The node leaves or is not ready: a connection stays, but no new one is made.
+    /// The node leaves, is not ready or is silent: a connection stays, but no new one is made.
     Keep,
     Yes,
 }
@@ -35,6 +35,8 @@ pub(crate) enum Wanted {
 pub(crate) enum State {
     /// There is no connection. If a topology wants one, an attempt starts at `due`.
     Down { due: Instant },
+    /// An attempt has been due since `due`. It starts when the node announces itself.
+    Soliciting { due: Instant },
     /// An attempt is in progress. It ends with the result of the connector, or at its deadline.
     Connecting,
     /// The connection exists until the connector reports its end, or until no topology wants it.
@@ -136,7 +138,9 @@ impl Connection {
             State::Up | State::Disconnecting { .. } | State::Unknown { .. } if !self.is_unstable => {
                 ConnectionState::Up
             }
-            State::Down { .. } | State::Connecting if self.reason.is_none() && self.wanted == Wanted::Yes => {
+            State::Down { .. } | State::Soliciting { .. } | State::Connecting
+                if self.reason.is_none() && self.wanted == Wanted::Yes =>
+            {
                 ConnectionState::Connecting
             }
             _ => ConnectionState::Down,

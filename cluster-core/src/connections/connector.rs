@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Instant,
+    time::{Instant, UNIX_EPOCH},
 };
 
 use super::{
@@ -12,6 +12,10 @@ use super::{
     types::{ConnectorSpec, Dials, Effect, OperationId},
 };
 use crate::{member::Health, name::NodeName, reason::Reason, time::Now};
+
+/// Number of failures after which attempts wait for regular heartbeats. A node that always refuses connections then
+/// causes no additional traffic.
+const SOLICITED_FAILURES_MAX: u32 = 4;
 
 /// A connection whose shown state has changed.
 #[derive(Debug)]
@@ -64,6 +68,8 @@ pub(crate) struct Connector {
     pub(crate) generation: u64,
     pub(super) connections: BTreeMap<NodeName, Connection>,
     unmanaged: BTreeSet<NodeName>,
+    /// Nodes whose connection is in the state [`State::Soliciting`].
+    pub(super) solicited: BTreeSet<NodeName>,
     /// Running operations, in the order in which they started.
     pub(super) operations: BTreeMap<OperationId, Operation>,
     pub(super) last_operation: u64,
@@ -81,6 +87,7 @@ struct Places {
     retry: Option<Instant>,
     timer: Option<Instant>,
     is_unmanaged: bool,
+    is_solicited: bool,
 }
 
 impl Places {
@@ -92,7 +99,8 @@ impl Places {
         };
         let (immediate, retry) = if connection.failures == 0 { (due, None) } else { (None, due) };
         let is_unmanaged = connection.is_up() && !connection.is_managed;
-        Self { immediate, retry, timer: connection.timer(), is_unmanaged }
+        let is_solicited = matches!(connection.state, State::Soliciting { .. });
+        Self { immediate, retry, timer: connection.timer(), is_unmanaged, is_solicited }
     }
 }
 
@@ -111,6 +119,7 @@ impl Connector {
             generation: 0,
             connections: BTreeMap::new(),
             unmanaged: BTreeSet::new(),
+            solicited: BTreeSet::new(),
             operations: BTreeMap::new(),
             last_operation: 0,
             lists: ListRequests::default(),
@@ -127,6 +136,16 @@ impl Connector {
     /// Returns the nodes with a connection that no topology reports.
     pub(crate) fn unmanaged(&self) -> &BTreeSet<NodeName> {
         &self.unmanaged
+    }
+
+    /// Returns the entries of [`Membership::solicited`](crate::Membership::solicited).
+    pub(crate) fn solicited(&self) -> impl Iterator<Item = (String, u64)> {
+        self.solicited.iter().filter_map(|node| {
+            let connection = self.connections.get(node).filter(|it| it.failures <= SOLICITED_FAILURES_MAX)?;
+            let since_1970 =
+                connection.down_since.and_then(|since| since.wall.duration_since(UNIX_EPOCH).ok());
+            Some((node.to_string(), u64::try_from(since_1970.unwrap_or_default().as_millis()).ok()?))
+        })
     }
 
     pub(crate) fn reachability(&self, node: &NodeName) -> Reachability {
@@ -167,10 +186,15 @@ impl Connector {
         self.immediate.reschedule(node, old.immediate, new.immediate);
         self.retries.reschedule(node, old.retry, new.retry);
         self.timers.reschedule(node, old.timer, new.timer);
-        if new.is_unmanaged && !old.is_unmanaged {
-            self.unmanaged.insert(node.clone());
-        } else if old.is_unmanaged && !new.is_unmanaged {
-            self.unmanaged.remove(node);
+        for (set, was_in, is_in) in [
+            (&mut self.unmanaged, old.is_unmanaged, new.is_unmanaged),
+            (&mut self.solicited, old.is_solicited, new.is_solicited),
+        ] {
+            if is_in && !was_in {
+                set.insert(node.clone());
+            } else if was_in && !is_in {
+                set.remove(node);
+            }
         }
     }
 
@@ -193,6 +217,9 @@ impl Connector {
         }
         self.update(node, |connection| {
             connection.wanted = wanted;
+            if let State::Soliciting { due } = connection.state {
+                connection.state = State::Down { due };
+            }
             // A description without addresses does not mean that the node has moved.
             if !addresses.is_empty() && connection.addresses != addresses {
                 connection.addresses = addresses;

@@ -4,6 +4,8 @@
 //! with a growing back-off, indefinitely. If a connection ended within [`STABLE_AFTER`], the back-off is not reset, and
 //! the next connection counts as up only after that time: a proxy can accept connections for a dead node. Connections
 //! that persist count immediately, because their owner, such as an Erlang node, has completed a handshake.
+//!
+//! Where nodes announce themselves, an attempt that is due waits for the next announcement of its node.
 
 mod connection;
 mod connector;

@@ -24,13 +24,29 @@ const SLOT: Duration = Duration::from_millis(250);
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl Connector {
-    /// Starts the operations that are due, up to the limit.
-    pub(crate) fn start_due(&mut self, now: Now) {
+    /// Starts the operations that are due, up to the limit. `is_allowed` receives a node and the time at which its
+    /// attempt became due. If it returns false, the attempt waits for [`Connector::resume`].
+    pub(crate) fn start_due(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
         while self.next_start().is_some_and(|due| due <= now.instant)
             && let Some(node) =
                 self.immediate.newest(now.instant).or_else(|| self.retries.oldest(now.instant)).cloned()
         {
-            self.start(&node, now);
+            match self.connections.get(&node).map(|connection| connection.state) {
+                Some(State::Down { due }) if !is_allowed(&node, due) => {
+                    self.update(&node, |connection| connection.state = State::Soliciting { due });
+                }
+                _ => self.start(&node, now),
+            }
+        }
+    }
+
+    /// Schedules the waiting attempts that are allowed now.
+    pub(crate) fn resume(&mut self, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
+        for node in self.solicited.clone() {
+            self.update(&node, |connection| match connection.state {
+                State::Soliciting { due } if is_allowed(&node, due) => connection.state = State::Down { due },
+                _ => {}
+            });
         }
     }
 

@@ -103,14 +103,28 @@ impl Topology {
         self.awaits_list = false;
         self.set_ttl(ttl, now.instant);
         let is_answer = is_complete || !nodes.is_empty();
+        if !is_complete {
+            self.renew(&nodes, now);
+        }
         let list = Some(nodes).filter(|_| is_complete && accepted.refused == 0);
         if let Some(answer) = self.answers.get_mut(index) {
             answer.list = list;
-            answer.at = now.instant;
+            if is_complete {
+                answer.at = now.instant;
+            }
             answer.is_awaited &= !is_answer;
         }
         self.has_answered |= self.answers.iter().all(|answer| !answer.is_awaited);
         Ok(accepted)
+    }
+
+    /// Renews the nodes of a partial list. A complete list renews all nodes of its part through [`Answer::at`].
+    fn renew(&mut self, nodes: &NodeList, now: Now) {
+        for name in nodes.iter().filter_map(|record| str::from_utf8(record.name).ok()) {
+            if let Some(known) = self.nodes.get_mut(name) {
+                known.reported_at = now.instant;
+            }
+        }
     }
 
     /// Handles a report about the local node.
@@ -151,14 +165,17 @@ impl Topology {
         let removals = changes.removals.iter().map(|record| record.to_name());
         let removals = removals.collect::<Result<Vec<_>, _>>()?;
         let index = self.part_index(changes.part.as_ref())?;
-        self.add_part(index, changes.part.clone(), now);
+        if changes.part.is_some() || !upserts.is_empty() {
+            self.add_part(index, changes.part.clone(), now);
+        }
+        let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
         if let Ok(index) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
             self.handle_local(&upserts.remove(index));
         }
         let mut accepted = Accepted::default();
         for name in &removals {
             let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
-            if !is_present && self.remove(name) {
+            if !is_present && self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));
             }
         }

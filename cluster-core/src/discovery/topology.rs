@@ -22,6 +22,9 @@ use crate::{
 
 /// Longest time between two searches for silent nodes. If a search is late, the daemon was frozen.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after an announcement in which an attempt to connect its node can start. Attempts may wait for `dials_max`, or
+/// for their connector.
+const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Settings of a topology that concern the membership.
 #[derive(Debug, Clone)]
@@ -73,6 +76,7 @@ pub(super) struct Answer {
     /// The list, if it is complete and each of its nodes is confirmed as the list describes it. The next list is compared
     /// with it, which is much faster than comparing all nodes.
     pub(super) list: Option<NodeList>,
+    /// Time of the last complete list.
     pub(super) at: Instant,
     /// Whether the part has only been announced, by an empty partial list.
     pub(super) is_awaited: bool,
@@ -177,6 +181,20 @@ impl Topology {
         self.ttl.filter(|_| is_awaited).map(|ttl| later(since, ttl))
     }
 
+    /// Whether this topology allows an attempt to connect a node that is due since `due`.
+    ///
+    /// If reports expire, the nodes announce themselves. Then each attempt requires its own announcement, as in
+    /// libcluster. Otherwise, it could reach a node of another cluster that has received the name of a crashed node.
+    pub(crate) fn allows_attempt(&self, name: &NodeName, due: Instant, now: Instant) -> bool {
+        let Some(node) = self.nodes.get(name) else { return false };
+        if self.ttl.is_none() {
+            // Until the first report, it is unknown whether reports expire.
+            return !(self.awaits_list && self.health.0 == Health::Starting);
+        }
+        let at = self.reported_at(node);
+        node.status == Status::Confirmed && at >= due && now <= later(at, ANNOUNCEMENT_AGE_MAX)
+    }
+
     /// Removes a node. The next list is compared with all nodes, because it may contain this one.
     pub(crate) fn remove(&mut self, node: &NodeName) -> bool {
         self.unconfirmed.remove(node);
@@ -220,11 +238,29 @@ impl Topology {
         self.ttl = None;
     }
 
+    /// Handles a node that has left some parts of the source. Returns whether the node was removed, which requires that
+    /// no other part reports it, or can still report it.
+    pub(super) fn leave(&mut self, name: &NodeName, parts: Parts) -> bool {
+        let other_parts = self.known_parts() & !parts;
+        let Some(node) = self.nodes.get_mut(name) else { return false };
+        let is_absent = matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent));
+        if is_absent || node.parts & other_parts == 0 {
+            return self.remove(name);
+        }
+        node.parts &= other_parts;
+        self.forget_lists();
+        false
+    }
+
+    /// Returns the parts that the strategy has named.
+    fn known_parts(&self) -> Parts {
+        (0..self.answers.len()).fold(0, |parts, index| parts | 1 << index)
+    }
+
     /// Handles a complete answer without a node.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, at } = answer;
-        let known_parts =
-            Parts::MAX.checked_shl(u32::try_from(self.answers.len()).ok()?).map_or(Parts::MAX, |rest| !rest);
+        let known_parts = self.known_parts();
         let node = self.nodes.get_mut(name)?;
         let others = node.parts & !part & known_parts;
         if others != 0 {

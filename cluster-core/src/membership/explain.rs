@@ -8,7 +8,7 @@ use std::{
 use super::Membership;
 use crate::{
     connections::{Connection, Connector, Reachability, State, Wanted},
-    discovery::{ReportedNode, Topology},
+    discovery::{Absence, ReportedNode, Topology},
     explanation::{ConnectionDetails, Explanation, ReportDetails},
     member::ConnectionState,
     name::{NodeName, TopologyName},
@@ -26,9 +26,11 @@ impl Membership {
                 connector.map_or(Reachability::Unknown, |connector| connector.reachability(name));
             Some(explain_node(topology_name, topology, reported, reachability, now))
         });
+        let mut reports = self.topologies.values().filter_map(|topology| topology.get(name));
+        let is_silent = reports.any(|reported| reported.absence() == Some(Absence::Silent));
         let connections = self.connectors.values();
         let connections = connections.filter_map(|connector| {
-            Some(explain_connection(connector, connector.connections().get(name)?, now))
+            Some(explain_connection(connector, connector.connections().get(name)?, is_silent, now))
         });
         let member = self.members.get(name).cloned();
         let (reported_by, connections): (Vec<_>, Vec<_>) = (reported_by.collect(), connections.collect());
@@ -54,7 +56,12 @@ fn explain_node(
     }
 }
 
-fn explain_connection(connector: &Connector, connection: &Connection, now: Now) -> ConnectionDetails {
+fn explain_connection(
+    connector: &Connector,
+    connection: &Connection,
+    is_silent: bool,
+    now: Now,
+) -> ConnectionDetails {
     ConnectionDetails {
         connector: Arc::clone(&connector.spec.name),
         state: match connection.state {
@@ -67,6 +74,11 @@ fn explain_connection(connector: &Connector, connection: &Connection, now: Now) 
         next_attempt: match connection.state {
             State::Down { due } if connection.wanted == Wanted::Yes => Some(wall(due, now)),
             _ => None,
+        },
+        awaits_heartbeat: match connection.state {
+            State::Soliciting { .. } => true,
+            State::Down { .. } => is_silent && connection.wanted == Wanted::Keep,
+            _ => false,
         },
         retained_reason: connection.retained.clone(),
     }

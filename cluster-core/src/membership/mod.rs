@@ -38,7 +38,7 @@ pub use crate::{
 };
 use crate::{
     connections::{ConnectionChange, Connector, Demand, Reachability, Wanted},
-    discovery::{Accepted, News, NodeChange, Topology},
+    discovery::{Absence, Accepted, News, NodeChange, Topology},
     event::Event,
     member::{Health, Member, Snapshot, TopologyStatus},
     name::{NodeName, TopologyName},
@@ -51,6 +51,9 @@ use crate::{
 /// Delay of [`Membership::handle_timeout`] after which the daemon counts as frozen. Then reports may be waiting to be
 /// handled.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
+/// Maximum number of nodes that [`Membership::solicited`] returns. If more connections are lost, the other ends have
+/// lost them too, and announce themselves without a request.
+pub const SOLICITED_MAX: usize = 16;
 
 /// Initial state of a membership.
 #[derive(Debug, Clone, Default)]
@@ -145,10 +148,12 @@ impl Membership {
     pub fn set_local(&mut self, node: Node, now: Now) {
         let name = node.name().clone();
         let previous = self.local.replace(node);
-        for topology in self.topologies.values_mut() {
-            topology.remove(&name);
-            topology.is_local_leaving = false;
-            topology.forget_lists();
+        if previous.as_ref().is_none_or(|previous| *previous.name() != name) {
+            for topology in self.topologies.values_mut() {
+                topology.is_local_leaving = topology.get(&name).is_some_and(|local| local.node.is_leaving());
+                topology.remove(&name);
+                topology.forget_lists();
+            }
         }
         for connector in self.connectors.values_mut() {
             connector.remove(&name);
@@ -301,6 +306,7 @@ impl Membership {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.health = (health, reason);
             topology.has_answered |= health == Health::Running;
+            self.resume_attempts(now);
             self.finish(now);
         }
     }
@@ -337,6 +343,7 @@ impl Membership {
         let result = accepted.map(|Accepted { changes, refused }| {
             self.handle_topology_timeout(name, now);
             self.apply(name, changes, now);
+            self.resume_attempts(now);
             refused
         });
         self.finish(now);
@@ -389,13 +396,14 @@ impl Membership {
     /// Returns what the topologies of a connector want of the connection to a node.
     fn demand(&self, connector: ConnectorId, node: &NodeName, news: News) -> Demand {
         let mut addresses: Vec<String> = Vec::new();
-        let (mut is_wanted, mut is_kept) = (false, false);
+        let (mut is_wanted, mut is_kept, mut is_silent) = (false, false, true);
         for topology in self.topologies.values() {
             let Some(reported) = topology.get(node) else { continue };
             // If one source reports that the node leaves or is not ready, no connector dials it.
             is_kept |= reported.node.is_leaving() || !reported.node.is_ready();
             if topology.spec.connector == Some(connector) {
                 is_wanted = true;
+                is_silent &= reported.absence() == Some(Absence::Silent);
                 for address in reported.node.addresses() {
                     if !addresses.iter().any(|known| known == address) {
                         addresses.push(address.to_owned());
@@ -403,7 +411,7 @@ impl Membership {
                 }
             }
         }
-        let wanted = match (is_wanted, is_kept) {
+        let wanted = match (is_wanted, is_kept || is_silent) {
             (false, _) => Wanted::No,
             (true, true) => Wanted::Keep,
             (true, false) => Wanted::Yes,
@@ -432,11 +440,18 @@ impl Membership {
         for name in &topologies {
             self.handle_topology_timeout(name, now);
         }
-        for connector in self.connectors.values_mut() {
-            connector.start_due(now);
+        for (id, connector) in &mut self.connectors {
+            connector.start_due(now, attempt_filter(&self.topologies, *id, now));
             self.effects.append(&mut connector.effects);
         }
         self.publish_statuses(now);
+    }
+
+    /// Schedules the attempts whose nodes have announced themselves.
+    fn resume_attempts(&mut self, now: Now) {
+        for (id, connector) in &mut self.connectors {
+            connector.resume(attempt_filter(&self.topologies, *id, now));
+        }
     }
 
     fn handle_topology_timeout(&mut self, name: &TopologyName, now: Now) {
@@ -517,9 +532,30 @@ impl Membership {
         self.connectors.values().fold(self.dials, |dials, connector| dials + connector.dials)
     }
 
+    /// Returns up to [`SOLICITED_MAX`] nodes that are connected as soon as they announce themselves. A strategy can
+    /// request this announcement, so that a lost connection does not wait for the next regular heartbeat.
+    ///
+    /// Each name has the time since which the node is unreachable, in milliseconds since 1970, or 0 if that is unknown.
+    #[must_use]
+    pub fn solicited(&self) -> BTreeMap<String, u64> {
+        self.connectors.values().flat_map(Connector::solicited).take(SOLICITED_MAX).collect()
+    }
+
     /// Returns the name of the local node.
     #[must_use]
     pub fn local_name(&self) -> Option<&NodeName> {
         self.local.as_ref().map(Node::name)
+    }
+}
+
+/// Returns a function that decides whether a topology of a connector allows an attempt to connect a node.
+fn attempt_filter(
+    topologies: &BTreeMap<TopologyName, Topology>,
+    connector: ConnectorId,
+    now: Now,
+) -> impl Fn(&NodeName, Instant) -> bool {
+    move |node, due| {
+        let mut own = topologies.values().filter(|topology| topology.spec.connector == Some(connector));
+        own.any(|topology| topology.allows_attempt(node, due, now.instant))
     }
 }

@@ -229,6 +229,9 @@ fn next_attempt(connections: &[ConnectionDetails], now: SystemTime) -> String {
         .min()
         .map(|next| until(next, now))
     {
+        None if connections.iter().any(|connection| connection.awaits_heartbeat) => {
+            "; next attempt after its next heartbeat".to_owned()
+        }
         None => String::new(),
         Some(None) => "; next attempt now".to_owned(),
         Some(Some(wait)) => format!("; next attempt in {wait}"),

@@ -193,6 +193,10 @@ fn summary_has_the_state_the_reason_and_the_next_attempt() {
             known.connections[0].next_attempt = Some(at(59_000));
             known.connections[0].attempts.clear();
         }),
+        summary(&|known| {
+            set(known, MemberState::Down, ConnectionState::Down);
+            (known.connections[0].next_attempt, known.connections[0].awaits_heartbeat) = (None, true);
+        }),
         summary(&|known| set(known, MemberState::Up, ConnectionState::Up)),
         summary(&|known| {
             set(known, MemberState::Up, ConnectionState::None);
@@ -222,6 +226,7 @@ fn summary_has_the_state_the_reason_and_the_next_attempt() {
         n1@h has been down for 58s: no route to host; next attempt in 12s.
         n1@h has been discovered for 58s, never connected: no route to host; next attempt in 12s.
         n1@h has been discovered for 58s, never connected; next attempt now.
+        n1@h has been down for 58s: no route to host; next attempt after its next heartbeat.
         n1@h has been up for 58s, connected by tcp.
         n1@h has been up for 58s, reported by gossip.
         n1@h (this node) has been up for 58s.

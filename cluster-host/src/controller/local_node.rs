@@ -49,6 +49,11 @@ impl LocalNodeTracker {
         self.local.attributes.clone_from(attributes);
     }
 
+    /// Sets the nodes whose announcement the membership waits for.
+    pub(crate) fn set_solicited(&mut self, nodes: BTreeMap<String, u64>) {
+        self.local.solicited = nodes;
+    }
+
     /// Handles the report of a connector. Reports of connectors that do not attach to the node are ignored.
     pub(crate) fn on_report(&mut self, id: ConnectorId, report: LocalReport) {
         let Some(last) = self.reports.get_mut(&id) else {

@@ -376,6 +376,10 @@ impl Controller {
 
     /// Carries out the effects of the membership and publishes its events, until there are none left.
     pub(crate) fn flush_outputs(&mut self) {
+        self.ctx.local_node.set_solicited(self.membership.solicited());
+        if self.published_local.solicited != self.ctx.local_node.local().solicited {
+            self.publish_local_node(clock::now());
+        }
         loop {
             let effects = self.membership.take_effects();
             if effects.is_empty() {

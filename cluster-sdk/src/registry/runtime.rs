@@ -159,7 +159,7 @@ impl Session {
     }
 
     fn handle_local(&mut self) {
-        let LocalNode { cluster, name, incarnation, addresses, attributes, present } = self.ctx.local();
+        let LocalNode { cluster, name, incarnation, addresses, attributes, present, .. } = self.ctx.local();
         self.cluster = cluster;
         let node = name.filter(|_| present).map(|name| {
             let node = Node::new(name).with_incarnation(incarnation);

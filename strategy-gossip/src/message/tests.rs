@@ -89,6 +89,7 @@ fn contents() -> impl Strategy<Value = Content<'static>> {
         (node, duration(), any::<u32>()).prop_map(|(node, interval, members)| {
             Content::Heartbeat(Heartbeat { node, interval: Some(interval), members })
         }),
+        names().prop_map(|(to, _)| Content::Solicit(to)),
         names().prop_map(|(to, after)| Content::Request(Request { to, after })),
         page.prop_map(|((to, after), listed, rest)| {
             let nodes = listed.keys().map(|name| Node::try_new(name).unwrap()).collect();

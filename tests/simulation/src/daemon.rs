@@ -163,11 +163,16 @@ impl Daemon {
 
     /// Does what is due. Returns the datagrams to send, the work for the connector, and the events.
     pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
-        let datagrams = self.protocol.poll_transmit(now);
         if let Some(changes) = self.protocol.poll_changes(now.instant) {
             self.rules.handle_gossip(&changes, now.instant);
             self.report(GOSSIP, Report::Apply(changes), now);
         }
+        let solicited = self.membership.solicited();
+        if self.local.solicited != solicited {
+            self.local.solicited = solicited;
+            self.protocol.set_local(self.local.clone(), now.instant);
+        }
+        let datagrams = self.protocol.poll_transmit(now);
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
         (datagrams, self.membership.take_effects(), events)

@@ -16,6 +16,7 @@ use super::{
     world::World,
 };
 use crate::{
+    discovery::Absence,
     member::{Member, MemberState},
     name::NodeName,
 };
@@ -137,15 +138,18 @@ fn added(name: &'static str) -> Op {
     }
 }
 
-/// Checks that each reported node is connected, and that no other managed node is.
+/// Checks that each listed node is connected, and that no other managed node is.
 fn check_connections(world: &World) {
     let membership = &world.membership;
     if membership.topologies.values().any(|topology| topology.is_local_leaving) {
         return;
     }
     for topology in membership.topologies.values() {
-        let Some(id) = topology.spec.connector else { continue };
-        for node in topology.names().filter(|node| !is_kept(world, node)) {
+        // Other topologies connect a node only after a report.
+        let is_list = topology.ttl.is_none() && topology.health.0 != crate::Health::Starting;
+        let Some(id) = topology.spec.connector.filter(|_| is_list) else { continue };
+        let is_silent = |node| topology.get(node).unwrap().absence() == Some(Absence::Silent);
+        for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {
             let connection = &membership.connectors[&id].connections()[node];
             assert!(connection.is_up(), "{node} is reported and not connected");
             assert_eq!(membership.members[node].state, MemberState::Up, "{node}");

@@ -4,8 +4,10 @@ use expect_test::expect;
 
 use super::{
     check,
-    script::{Op, TCP, apply, complete, partial, topology, wait},
+    scenario::{Connect, Scenario, TTL},
+    script::{Op, TCP, apply, complete, nodes, partial, topology, wait},
 };
+use crate::view::{Changes, Report, View};
 
 /// The same list again changes nothing. A changed attribute causes `node_updated`.
 #[test]
@@ -379,4 +381,38 @@ fn removing_a_topology_removes_its_members() {
                 refused: bug: no topology t
         "#]],
     );
+}
+
+/// `Completeness::Partial`: nodes that are absent do not change.
+#[test]
+fn a_partial_list_renews_only_its_own_nodes() {
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    let some = |list| Report::Reset(View { nodes: nodes(list), ..View::partial([]) }.with_ttl(TTL));
+    cluster.report(some("a b"));
+    for _second in 0..=TTL.as_secs() {
+        cluster.wait(1);
+        cluster.report(some("a"));
+    }
+    cluster.check("a b:down");
+}
+
+/// Rule 3: each part of a source is judged alone.
+#[test]
+fn a_node_that_leaves_one_part_stays_while_another_part_reports_it() {
+    let leave = |part: Option<&str>, list| {
+        Report::Apply(Changes { part: part.map(Into::into), removals: nodes(list), ..Changes::default() })
+    };
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    cluster.list_part("first", "a b c");
+    cluster.list_part("second", "b c d");
+    cluster.report(leave(Some("first"), "a b d"));
+    cluster.wait(600);
+    cluster.check("b c d");
+    cluster.report(leave(Some("second"), "b"));
+    cluster.check("c d");
+    cluster.report(leave(None, "c"));
+    cluster.check("d");
+    assert!(cluster.membership.snapshot().is_complete(), "a report without a part adds no part");
 }

@@ -302,6 +302,7 @@ fn explain_shows_the_last_attempts_and_the_next_one() {
             apply("t", "+a/4").with(60),
             fail(TCP, "a", "refused"),
             wait(1),
+            apply("t", "+a/4").with(60),
             fail(TCP, "a", "no route"),
             Op::Explain("a"),
             Op::Explain("b"),
@@ -321,11 +322,12 @@ fn explain_shows_the_last_attempts_and_the_next_one() {
             tcp answers a failed: refused
                 0.0 connect_failed a/4 discovered t=down: refused
             wait 1 s
-                0.7 -> tcp connect a
+            t +[a/4] -[] for 60 s
+                1.0 -> tcp connect a
             tcp answers a failed: no route
                 1.0 connect_failed a/4 discovered t=down: no route
             explain a
-                by t: a@h{".incarnation": "4"} since 0.0 renewed 0.0 expires Some(60.0)
+                by t: a@h{".incarnation": "4"} since 0.0 renewed 1.0 expires Some(61.0)
                 tcp down, 2 failures, next Some(2.4)
                     0.0 Some("refused")
                     1.0 Some("no route")

@@ -168,6 +168,12 @@ impl Scenario {
 
     // The nodes
 
+    /// The local node has this name and description from now on.
+    pub(super) fn set_local(&mut self, local: &str) {
+        self.membership.set_local(node(local), self.now());
+        self.follow();
+    }
+
     /// These nodes accept connections from now on.
     pub(super) fn accept(&mut self, nodes: &str) {
         self.reachable.extend(nodes.split_whitespace().map(|text| short(node(text).name()).to_owned()));

@@ -387,6 +387,7 @@ fn the_daemon_restarts_with_its_state() {
 
     let mut cluster = Scenario::with(Tcp, "a b c");
     cluster.restart();
+    cluster.fail("503");
     cluster.wait(1);
     cluster.check("a b c");
     assert_eq!(cluster.count(EventKind::NodeLeft, "a"), 0);
@@ -471,11 +472,51 @@ fn a_beam_node_restarts_without_its_daemon() {
     cluster.beat("b");
     cluster.wait(600);
     cluster.crash("a");
-    cluster.wait(10);
-    cluster.check("a:down b");
     cluster.accept("a");
-    cluster.wait(30);
+    cluster.wait(600);
+    cluster.check("a:down b");
+    cluster.beat("a b");
+    cluster.wait(1);
     cluster.check("a b");
+
+    let mut cluster = Scenario::with(Beam, "a b");
+    cluster.crash("a");
+    cluster.wait(600);
+    cluster.accept("a");
+    cluster.wait(8);
+    cluster.check("a b");
+}
+
+/// libcluster 3.5.0 connects a node only when its heartbeat arrives (`Cluster.Strategy.Gossip`). See also
+/// hashicorp/consul#843.
+#[test]
+fn a_node_of_another_cluster_gets_the_name_of_a_crashed_node() {
+    for (connect, pause) in
+        [Tcp, Beam].into_iter().flat_map(|connect| [0, 5, 60].map(|pause| (connect, pause)))
+    {
+        let mut cluster = Scenario::with_heartbeats(connect, "a b");
+        cluster.beat("a");
+        cluster.crash("b");
+        cluster.wait(pause);
+        cluster.accept("b");
+        cluster.wait(3);
+        cluster.beat("");
+        cluster.restart();
+        cluster.wait(1);
+        cluster.listen();
+        cluster.beat("a");
+        cluster.wait(600);
+        assert_eq!(cluster.count(EventKind::NodeUp, "b"), 0, "{connect:?} after {pause} s");
+    }
+
+    // The node had announced itself after a failed attempt, long before the next one was due.
+    let mut cluster = Scenario::with_heartbeats(Tcp, "a b");
+    cluster.crash("b");
+    cluster.wait(600);
+    cluster.beat("a");
+    cluster.accept("b");
+    cluster.wait(600);
+    cluster.check("a b:down");
 }
 
 #[test]
@@ -492,6 +533,19 @@ fn a_beam_pod_drains() {
     cluster.report_connection("b", Err("disconnected".into()));
     cluster.wait(60);
     cluster.check("a:down b:down");
+
+    // New attributes of the local node change nothing about that.
+    cluster.set_local("me~eu");
+    cluster.wait(60);
+    cluster.check("a:down b:down");
+
+    // The daemon can learn the name of its node after the answer.
+    let mut cluster = Scenario::with(Beam, "a pod");
+    cluster.list("a pod!");
+    cluster.set_local("pod");
+    cluster.report_connection("a", Err("disconnected".into()));
+    cluster.wait(60);
+    cluster.check("a:down");
 
     // If two parts of a source disagree about the local node, the last answer decides.
     let mut cluster = Scenario::new(Beam);

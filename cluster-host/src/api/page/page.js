@@ -801,7 +801,7 @@ function explanation({ member, reported_by: reports, connections }) {
 			make('li', 0, make('time', { datetime: at, title: moment(at) }, clock(at)), reason ?? 'connected'));
 		parts.push(make('div.fact-box', 0, make('h4', 0, `${connection.connector}: ${connection.state}`), pairs([
 			['since', ticking(connection.since)], ['failures', connection.failures ? String(connection.failures) : ''],
-			['next attempt', connection.next_attempt && ticking(connection.next_attempt, 'in')], ['retained', connection.retained_reason]]),
+			['next attempt', connection.awaits_heartbeat ? 'after its next heartbeat' : connection.next_attempt && ticking(connection.next_attempt, 'in')], ['retained', connection.retained_reason]]),
 			attempts.length ? make('ol.attempts', { 'aria-label': 'Attempts, newest first' }, ...attempts) : null));
 	}
 	return parts;

@@ -176,6 +176,7 @@ pub(crate) fn explanation(name: &str) -> Explanation {
                 attempt(9_000, Some("no route to host")),
             ],
             next_attempt: Some(at(72_000)),
+            awaits_heartbeat: false,
             retained_reason: Some("it would cost others".into()),
         }],
     }
