@@ -76,10 +76,10 @@ test-long: setup-test-all ## Run tests that take long, or need servers, a browse
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
-test-real: setup-tests ## Run tests with real Kubernetes, CoreDNS, Consul and Nomad. Needs micromamba
+test-real: setup-tests ## Run tests with real Kubernetes, CoreDNS, Consul, Nomad, OTP 29 and Gleam. Needs micromamba
 	scripts/setup-tests.sh real
 	$(CARGO) fetch --locked
-	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real
+	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real
 
 .PHONY: test-all
 test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real, sim, and the tests of the Debian package
@@ -156,6 +156,15 @@ endef
 test-elixir: debug ## Test the package for Elixir and Erlang
 	scripts/elixir-package.sh "$(TARGET)/elixir" "$(TARGET)/debug/cluster-host-bundle"
 	$(call mix-test,$(TARGET)/elixir)
+
+# A step of `make test-real`. Each version of Elixir formats code in its own way, so the format is not checked here.
+.PHONY: test-elixir-real
+test-elixir-real: debug
+	scripts/elixir-package.sh "$(TARGET)/real/elixir" "$(TARGET)/debug/cluster-host-bundle"
+	export GUIDE_SOURCE="$(CURDIR)" PATH=$$(realpath "$(TARGET)/real/beam/bin"):$$PATH; \
+	cd "$(TARGET)/real/elixir"; \
+	mix compile --warnings-as-errors; \
+	"$(CURDIR)/scripts/isolated.sh" mix test --include real
 
 # The plugin has its own Cargo workspace, so the other checks do not include it.
 .PHONY: ec2

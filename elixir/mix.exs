@@ -12,7 +12,7 @@ defmodule ClusterHost.MixProject do
       description: to_string(@properties[:description]),
       elixir: "~> 1.13",
       package: [
-        files: ~w(lib priv src mix.exs rebar.config README.md LICENSE),
+        files: ~w(lib priv src mix.exs rebar.config gleam.toml README.md LICENSE),
         licenses: ["MIT"],
         links: %{}
       ]

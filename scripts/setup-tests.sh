@@ -86,7 +86,10 @@ all)
     install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server \
         man-db fish zsh systemd systemd-container dpkg-dev binutils lintian python3-venv rustc-web
     ;;
-real) conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3 ;;
+real)
+    conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
+    conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
+    ;;
 faults) install_packages libfaketime postgresql ;;
 fuzz) install_packages g++ python3 ;;
 *) echo "error: $1 is not a set of tests; use real, all, faults or fuzz" >&2 && exit 2 ;;

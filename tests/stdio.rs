@@ -83,6 +83,9 @@ fn the_parent_process_connects_the_nodes() {
     assert_eq!(request, json!({ "type": "connect", "id": request["id"], "node": APP }));
     parent.send(&json!({ "type": "result", "id": request["id"], "error": "wrong cookie" }));
     assert_eq!(parent.next("connect_failed")["reason"], "wrong cookie");
+    parent.next("started");
+    let log = parent.daemon.log();
+    assert!(log.find(r#""connect_failed""#) < log.find(r#""started""#), "the first attempt comes first");
     parent.send(&json!({ "type": "explain", "node": APP }));
     let explanation = parent.next("explanation");
     assert_eq!(explanation["node"], APP);
@@ -189,4 +192,24 @@ fn errors_of_the_configuration_are_sent_to_the_parent_process() {
     let text = log["text"].as_str().unwrap();
     assert!(text.contains(": topologies.t.conect: unknown key; did you mean `connect`?"), "{text}");
     assert_eq!(parent.daemon.wait().code(), Some(2));
+}
+
+#[test]
+fn a_check_leaves_out_optional_options_that_cause_errors() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let check = |optional: Value| {
+        let topology =
+            json!({ "strategy": "fixed", "config": { "nodes": [] }, "connect": "stdio", "debug": true });
+        let config = json!({ "topologies": { "t": topology } });
+        let first = json!({ "config": config, "optional": optional, "check": true, "incarnation": 17 });
+        Parent::start(&plugins, &first)
+    };
+    let errors = check(json!([])).next("checked")["errors"].take();
+    assert!(errors[0].as_str().unwrap().starts_with("topologies.t.debug: unknown key"), "{errors}");
+
+    let mut parent = check(json!([["topologies", "t", "debug"], ["topologies", "t", "connect"]]));
+    assert_eq!(parent.next("checked")["errors"], json!([]));
+    let log = parent.daemon.log();
+    assert!(log.contains("ignored option=topologies.t.debug") && !log.contains("t.connect"), "{log}");
+    assert!(parent.daemon.wait().success());
 }

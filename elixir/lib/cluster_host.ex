@@ -9,13 +9,23 @@ defmodule ClusterHost do
       ]
 
   The topologies have the format of libcluster, whose configuration works as it is. Each strategy of `cluster-host` is available.
-  Any other option is a key of its configuration file, such as `api: [listen: "127.0.0.1:4444"]`.
+  The arguments of `Cluster.Supervisor` and of `DNSCluster` work too:
 
-  | option | default |
+      {ClusterHost, [topologies, [name: Shop.Cluster]]}
+      {ClusterHost, query: "shop.internal"}
+
+  | option | meaning |
   |---|---|
-  | `program` | the program in this package; without one, `cluster-host` on the `PATH` |
-  | `plugin_directory` | none; without a program in this package, `/usr/lib/cluster-host/plugins` |
+  | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
+  | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 5000. With 0, the start does not wait. |
+  | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
+  | `plugin_directory` | Default: none; without a program in this package, `/usr/lib/cluster-host/plugins`. |
+
+  Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
   """
+
+  @typedoc "The option `name` of `start_link/1`, or the process that it returns."
+  @type instance :: Supervisor.supervisor()
 
   @typedoc "A node of the cluster, with the keys that the HTTP API of `cluster-host` describes."
   @type member :: %{
@@ -25,14 +35,29 @@ defmodule ClusterHost do
         }
 
   @doc "Returns a child specification for a supervisor."
-  def child_spec(options), do: %{:cluster_host.child_spec(options) | id: __MODULE__}
+  def child_spec(options) do
+    %{start: {_, :start_link, arguments}} = spec = :cluster_host.child_spec(options)
+    %{spec | id: __MODULE__, start: {__MODULE__, :start_link, arguments}}
+  end
 
-  @doc "Starts the cluster. If `cluster-host` cannot run, the log has the reason, and the start is repeated."
-  defdelegate start_link(options), to: :cluster_host
+  @doc """
+  Starts the cluster. Returns when each topology has its first answer, and each node in it was connected or could not be reached.
+
+  A wrong configuration is an `ArgumentError`, also on a node without a name. If `cluster-host` cannot run on this system, the start
+  succeeds, the log has the reason, and the node stays alone.
+  """
+  @spec start_link(keyword() | list() | map()) :: Supervisor.on_start()
+  def start_link(options) do
+    # Supervisors and Mix print the message of an exception with a stack trace as plain text.
+    with {:error, {:invalid_configuration, text}} <- :cluster_host.start_link(options) do
+      error = ArgumentError.exception("the configuration of ClusterHost is invalid:\n" <> text)
+      {:error, {error, [{__MODULE__, :start_link, 1, []}]}}
+    end
+  end
 
   @doc "Returns all members, including this node."
-  @spec members() :: [member()]
-  defdelegate members(), to: :cluster_host
+  @spec members(instance()) :: [member()]
+  defdelegate members(instance \\ :cluster_host), to: :cluster_host
 
   @doc """
   Sends an event to the calling process whenever a member changes:
@@ -44,14 +69,14 @@ defmodule ClusterHost do
 
   Returns a monitor. Its `:DOWN` message means that `ClusterHost` was stopped, and that there are no further events.
   """
-  @spec subscribe() :: reference()
-  defdelegate subscribe(), to: :cluster_host
+  @spec subscribe(instance()) :: reference()
+  defdelegate subscribe(instance \\ :cluster_host), to: :cluster_host
 
   @doc "Waits until this number of members is up, including this node. `timeout` is in milliseconds."
-  @spec await_members(pos_integer(), non_neg_integer()) :: :ok | {:error, :timeout}
-  defdelegate await_members(count, timeout), to: :cluster_host
+  @spec await_members(instance(), pos_integer(), non_neg_integer()) :: :ok | {:error, :timeout}
+  defdelegate await_members(instance \\ :cluster_host, count, timeout), to: :cluster_host
 
   @doc "Returns a text that explains why a node is, or is not, connected."
-  @spec explain(node()) :: String.t()
-  defdelegate explain(node), to: :cluster_host
+  @spec explain(instance(), node()) :: String.t()
+  defdelegate explain(instance \\ :cluster_host, node), to: :cluster_host
 end

@@ -6,10 +6,13 @@
 -behaviour(gen_server).
 
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
+-export([members/1, subscribe/1, await_members/3, explain/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export_type([options/0, member/0, event/0]).
 
 -type options() :: map() | [{atom(), term()}].
+%% The option `name` of `start_link`, or its result. `cluster_host` is the instance that started first.
+-type instance() :: supervisor:sup_ref().
 -type member() :: #{name := node(), state := discovered | up | down | leaving, atom() => term()}.
 -type event() :: #{type := atom(), node := node(), member := member() | nil, atom() => term()}.
 
@@ -51,6 +54,10 @@
     restarts = 0 :: non_neg_integer(),
     %% Members by name, as cluster-host sends them.
     members = #{} :: #{binary() => map()},
+    %% Process that waits for the first connection attempts.
+    starter :: reference(),
+    %% The cookie, if the configuration of the process contains it.
+    cookie :: cluster_host_secret:hidden(atom()) | undefined,
     %% Monitors of the subscribers.
     subscribers = #{} :: #{pid() => reference()},
     %% Callers of `explain` by the name of the node.
@@ -59,50 +66,68 @@
 
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Options) ->
-    #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}}.
+    #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}, type => supervisor}.
 
--spec start_link(options()) -> {ok, pid()} | {error, term()}.
+-spec start_link(options()) -> {ok, pid()} | ignore | {error, {invalid_configuration, binary()} | term()}.
 start_link(Options) ->
-    gen_server:start_link({local, ?MODULE}, ?MODULE, Options, []).
+    cluster_host_instance:start_link(Options).
 
 -spec members() -> [member()].
 members() ->
-    gen_server:call(?MODULE, members).
+    members(?MODULE).
+
+-spec members(instance()) -> [member()].
+members(Instance) ->
+    gen_server:call(cluster_host_instance:server(Instance), members).
 
 %% Returns a monitor of this server. Its `DOWN` message means that the subscription has ended.
 -spec subscribe() -> reference().
 subscribe() ->
-    Monitor = monitor(process, ?MODULE),
-    ok = gen_server:call(?MODULE, subscribe),
+    subscribe(?MODULE).
+
+-spec subscribe(instance()) -> reference().
+subscribe(Instance) ->
+    Server = cluster_host_instance:server(Instance),
+    Monitor = monitor(process, Server),
+    ok = gen_server:call(Server, subscribe),
     Monitor.
 
 -spec await_members(pos_integer(), non_neg_integer()) -> ok | {error, timeout}.
 await_members(Count, Timeout) ->
-    await_until(Count, erlang:monotonic_time(millisecond) + Timeout).
+    await_members(?MODULE, Count, Timeout).
 
-await_until(Count, Deadline) ->
-    Up = [Name || #{name := Name, state := up} <- members()],
+-spec await_members(instance(), pos_integer(), non_neg_integer()) -> ok | {error, timeout}.
+await_members(Instance, Count, Timeout) ->
+    await_until(Instance, Count, erlang:monotonic_time(millisecond) + Timeout).
+
+await_until(Instance, Count, Deadline) ->
+    Up = [Name || #{name := Name, state := up} <- members(Instance)],
     case erlang:monotonic_time(millisecond) < Deadline of
         _ when length(Up) >= Count ->
             ok;
         true ->
             timer:sleep(?AWAIT_INTERVAL_MS),
-            await_until(Count, Deadline);
+            await_until(Instance, Count, Deadline);
         false ->
             {error, timeout}
     end.
 
 -spec explain(node()) -> binary().
 explain(Node) ->
-    gen_server:call(?MODULE, {explain, atom_to_binary(Node, utf8)}).
+    explain(?MODULE, Node).
 
-init(Given) ->
+-spec explain(instance(), node()) -> binary().
+explain(Instance, Node) ->
+    gen_server:call(cluster_host_instance:server(Instance), {explain, atom_to_binary(Node, utf8)}).
+
+init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
     process_flag(trap_exit, true),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
     self() ! start,
     {ok, #state{
+        starter = Starter,
         options = cluster_host_secret:hide(Options),
         functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
         telemetry = cluster_host_telemetry:start_link()
@@ -134,8 +159,10 @@ handle_info(start, #state{port = undefined} = State) ->
         {false, false} ->
             %% This is normal in development.
             logger:info("this node has no name, so it cannot be part of a cluster; start it with --name"),
+            cluster_host_instance:started(State#state.starter),
             {noreply, State};
         {_, true} ->
+            cluster_host_instance:started(State#state.starter),
             {noreply, State}
     end;
 handle_info({Port, {data, {noeol, Part}}}, #state{port = Port, line = Line} = State) ->
@@ -153,7 +180,7 @@ handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_
 handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
     Continued = continued(State),
-    {noreply, watch(State#state{ticked = erlang:monotonic_time(millisecond), continued = Continued})};
+    {noreply, watch(follow_cookie(State#state{ticked = erlang:monotonic_time(millisecond), continued = Continued}))};
 handle_info({nodeup, Node, _}, State) when Node =:= node() ->
     self() ! start,
     {noreply, State};
@@ -189,15 +216,16 @@ is_stopping() ->
 
 start(#state{members = Members} = State) ->
     Options = cluster_host_secret:reveal(State#state.options),
-    Started = State#state{started = erlang:monotonic_time(millisecond), local = node()},
+    Cookie = case cluster_host_config:uses_cookie(Options) of true -> cluster_host_secret:hide(erlang:get_cookie()); false -> undefined end,
+    Started = State#state{started = erlang:monotonic_time(millisecond), local = node(), cookie = Cookie},
     {Program, Plugins} = cluster_host_config:program(Options),
     %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
     Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
     Settings = [{args, ["run", "--stdio", "--plugins", Plugins]}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
     try
-        Config = cluster_host_config:new(Options),
+        Message = cluster_host_config:start_message(Options),
         Running = Started#state{port = open_port({spawn_executable, Program}, Settings)},
-        send(#{config => Config, incarnation => incarnation(), members => maps:values(Members)}, Running),
+        send(Message#{incarnation => incarnation(), members => maps:values(Members)}, Running),
         Running
     catch
         error:Reason when is_atom(Reason) ->
@@ -216,6 +244,7 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
     Restarts = case HasRun of true -> 0; false -> Previous end,
     Wait = min(?RESTART_MS_MIN bsl min(2 * Restarts, 16), ?RESTART_MS_MAX),
     is_stopping() orelse logger:error(Format ++ "; next start in ~b ms", Arguments ++ [Wait]),
+    cluster_host_instance:started(State#state.starter),
     erlang:send_after(Wait, self(), start),
     close(State#state{restarts = Restarts + 1}).
 
@@ -225,6 +254,18 @@ close(#state{port = Port, requests = Requests, explaining = Explaining} = State)
     [exit(Pid, kill) || Pid <- maps:keys(Requests)],
     [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
     State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = []}.
+
+%% Starts the process again if it has an old cookie. No message reports a new one.
+follow_cookie(#state{port = Port, cookie = Cookie} = State) when is_port(Port), Cookie =/= undefined ->
+    case cluster_host_secret:reveal(Cookie) =:= erlang:get_cookie() of
+        true ->
+            State;
+        false ->
+            self() ! start,
+            close(State)
+    end;
+follow_cookie(State) ->
+    State.
 
 watch(#state{port = undefined} = State) ->
     State;
@@ -270,6 +311,9 @@ handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">>
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
     [gen_server:reply(From, Text) || {_, From} <- Answered],
     State#state{explaining = Explaining};
+handle_message(#{<<"type">> := <<"started">>}, #state{starter = Starter} = State) ->
+    cluster_host_instance:started(Starter),
+    State;
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
     New = maps:from_list([{Name, Member} || #{<<"name">> := Name} = Member <- List]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));

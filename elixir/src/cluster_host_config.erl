@@ -1,9 +1,24 @@
-%% Translates the options of an application, which can be those of libcluster, to the configuration of cluster-host.
+%% Translates the options of an application to the configuration of cluster-host.
+%%
+%% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
--export([program/1, new/1, functions/1]).
--export_type([functions/0]).
+-export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1]).
+-export([table/2, value/2, text/1, is_text/1, invalid/3]).
+-export_type([functions/0, path/0, translation/0]).
 
 -type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}}.
+%% Keys that lead to an option.
+-type path() :: [term()].
+%% What becomes of one topology. Without `topology` and `delegated`, it is idle.
+-type translation() :: #{
+    %% The topology for cluster-host, its name there, and its options that are left out if they cause an error.
+    topology => map(),
+    name => binary(),
+    optional => [path()],
+    %% The topology for the supervisor of libcluster.
+    delegated => term(),
+    warnings => [unicode:chardata()]
+}.
 
 %% Functions that connect nodes. The name of the node is added to the arguments of the first two.
 -define(FUNCTIONS, #{
@@ -13,9 +28,37 @@
 }).
 %% Directory of the plugins in the Debian package.
 -define(PLUGIN_DIRECTORY, "/usr/lib/cluster-host/plugins").
+%% Options of this package, which cluster-host does not receive.
+-define(OWN_OPTIONS, [name, program, plugin_directory, start_timeout, start_cookie]).
+%% Options for which `[]` is an empty table, and no empty list.
+-define(TABLES, [
+    api, attributes, config, env, erlang, headers, node, opts, plugins, process, prune, ready, reload, retry, state, stdio, tls
+]).
+%% Default of `start_timeout`: the default time limit of one connection attempt.
+-define(START_TIMEOUT_MS, 5000).
+
+%% Returns the options as a map. The argument can also be that of libcluster's supervisor, or that of dns_cluster.
+-spec options(term()) -> map() | ignore.
+options([Topologies]) when not is_tuple(Topologies) ->
+    options([Topologies, []]);
+options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
+    options((maps:with(?OWN_OPTIONS, table([options], Supervisor)))#{topologies => Topologies});
+options(Argument) ->
+    Defaults = #{start_timeout => ?START_TIMEOUT_MS, start_cookie => erlang:get_cookie()},
+    case maps:merge(Defaults, table([options], Argument)) of
+        #{start_timeout := Timeout} when not is_integer(Timeout); Timeout < 0 ->
+            invalid([start_timeout], "expected a number of milliseconds", []);
+        #{query := ignore} = Options when not is_map_key(topologies, Options) ->
+            ignore;
+        #{query := _} = Options ->
+            {Topologies, Rest} = cluster_host_dns_cluster:take_topologies(Options),
+            Rest#{topologies => Topologies ++ topologies(Options)};
+        Options ->
+            Options
+    end.
 
 %% Returns the program and the directory of further plugins. The program of this package has the plugins of cluster-host.
--spec program(cluster_host:options()) -> {file:filename_all(), file:filename_all()}.
+-spec program(map()) -> {file:filename_all(), file:filename_all()}.
 program(Options) ->
     Included = filename:join(priv_directory(), "cluster-host"),
     {Program, Plugins} =
@@ -23,8 +66,7 @@ program(Options) ->
             true -> {Included, filename:join(priv_directory(), "plugins")};
             false -> {"cluster-host", ?PLUGIN_DIRECTORY}
         end,
-    #{program := Name, plugin_directory := Directory} =
-        maps:merge(#{program => Program, plugin_directory => Plugins}, to_map(Options)),
+    #{program := Name, plugin_directory := Directory} = maps:merge(#{program => Program, plugin_directory => Plugins}, Options),
     %% A name without a directory is searched on the PATH.
     case os:find_executable(unicode:characters_to_list(Name)) of
         false -> {Name, Directory};
@@ -37,91 +79,162 @@ priv_directory() ->
         Directory -> Directory
     end.
 
-%% Returns the configuration for the current node, with the keys of the configuration file.
--spec new(cluster_host:options()) -> map().
-new(Options) ->
-    Config = maps:without([program, plugin_directory], to_map(Options)),
-    Node = to_map(maps:get(node, Config, [])),
-    values(Config#{node => Node#{name => node()}, topologies => maps:map(fun topology/2, topologies(Options))}).
+%% Returns the keys `config` and `optional` of the first message, for the current name and cookie of this node.
+-spec start_message(map()) -> #{config := map(), optional := [path()]}.
+start_message(Options) ->
+    Running = running(Options),
+    Config = (maps:without(?OWN_OPTIONS, Options))#{
+        node => (table([node], maps:get(node, Options, [])))#{name => node()},
+        topologies => maps:from_list([{Name, topology(Name, Topology)} || #{name := Name, topology := Topology} <- Running])
+    },
+    #{
+        config => value([], Config),
+        optional => [[topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths]
+    }.
 
 %% Returns the functions of each topology by its name, and the usual ones as `nil`.
 -spec functions(cluster_host:options()) -> #{binary() | nil => functions()}.
 functions(Options) ->
-    Topologies = maps:to_list(topologies(Options)),
-    Functions = [{atom_to_binary(Name, utf8), functions_of(Topology)} || {Name, Topology} <- Topologies],
-    maps:from_list([{nil, ?FUNCTIONS} | Functions]).
+    Running = running(table([options], Options)),
+    maps:from_list([{nil, ?FUNCTIONS} | [{Name, functions_of(Topology)} || #{name := Name, topology := Topology} <- Running]]).
 
-topologies(Options) ->
-    maps:map(fun(_, Topology) -> to_map(Topology) end, to_map(maps:get(topologies, to_map(Options), []))).
+%% Returns a line for each topology that is idle, and for each option that the translation leaves out.
+-spec warnings(map()) -> [unicode:chardata()].
+warnings(Options) ->
+    [[path([topologies, Name]), ": ", Text] || {Name, #{warnings := Texts}} <- translations(Options), Text <- Texts].
+
+%% Returns the topologies that only libcluster can run.
+-spec delegated(map()) -> [{term(), term()}].
+delegated(Options) ->
+    [{Name, Topology} || {Name, #{delegated := Topology}} <- translations(Options)].
+
+%% Returns whether a change of the cookie changes the configuration.
+-spec uses_cookie(map()) -> boolean().
+uses_cookie(Options) ->
+    lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options)).
+
+running(Options) ->
+    [Translation || {_, #{topology := _} = Translation} <- translations(Options)].
+
+-spec translations(map()) -> [{term(), translation()}].
+translations(Options) ->
+    Topologies = topologies(Options),
+    Names = [text(Name) || {Name, _} <- Topologies],
+    [invalid([topologies, Name], "is defined twice; give each topology its own name", []) || Name <- Names -- lists:usort(Names)],
+    [{Name, translation(Name, Topology, Options)} || {Name, Topology} <- Topologies].
+
+topologies(#{topologies := Map}) when is_map(Map) ->
+    maps:to_list(Map);
+topologies(#{topologies := List}) when is_list(List) ->
+    %% An `if` without `else` leaves `nil` in a list.
+    pairs([topologies], [Item || Item <- List, Item =/= nil, Item =/= false]);
+topologies(#{topologies := Other}) ->
+    pairs([topologies], Other);
+topologies(_) ->
+    [].
+
+translation(Name, Written, Options) ->
+    Path = [topologies, Name],
+    Table = table(Path, Written),
+    case text(maps:get(strategy, Table, nil)) of
+        <<"Elixir.", _/binary>> when is_atom(map_get(strategy, Table)) ->
+            cluster_host_libcluster:translate(Path, Written, Options);
+        _ ->
+            #{name => text(Name), topology => Table#{config => table(Path ++ [config], maps:get(config, Table, []))}}
+    end.
 
 functions_of(Topology) ->
-    maps:merge(?FUNCTIONS, maps:with(maps:keys(?FUNCTIONS), Topology)).
+    maps:merge(?FUNCTIONS, maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology)).
 
-topology(Name, Topology) ->
+topology(Name, #{config := Config} = Topology) ->
+    Functions = functions_of(Topology),
+    maps:foreach(fun(Key, Function) -> check_function([topologies, Name], Key, Function) end, Functions),
     Connect =
-        case functions_of(Topology) of
+        case Functions of
             Usual when Usual =:= ?FUNCTIONS -> stdio;
             #{connect := {_, _, _}} -> #{stdio => #{label => Name}};
             %% A connector of cluster-host.
             #{connect := Connector} -> Connector
         end,
-    Config = values(to_map(maps:get(config, Topology, []))),
-    Rest = maps:without([disconnect, list_nodes], Topology),
-    maps:merge(Rest#{connect => Connect}, strategy(maps:get(strategy, Topology, nil), Config)).
+    Secret =
+        case is_keyed_by_cookie(Topology) of
+            true -> #{secret => erlang:get_cookie()};
+            false -> secret(maps:get(secret, Config, nil))
+        end,
+    (maps:without([disconnect, list_nodes], Topology))#{connect => Connect, config := maps:merge(Config, Secret)}.
 
-%% Translates the strategies of libcluster.
-strategy('Elixir.Cluster.Strategy.Rancher', #{node_basename := Name} = Config) ->
-    #{
-        strategy => http,
-        config => #{
-            url => <<"http://rancher-metadata/latest/self/service">>,
-            headers => #{'Accept' => <<"application/json">>},
-            pointer => <<"/containers">>,
-            name_template => <<Name/binary, "@{/ips/0}">>,
-            interval => maps:get(polling_interval, Config, 5000)
-        }
-    };
-strategy(Strategy, Config) ->
-    Name = strategy_name(Strategy),
-    #{strategy => Name, config => maps:merge(cookie(Name, Config), Config)}.
+check_function(_, _, {Module, Function, Arguments}) when is_atom(Module), is_atom(Function), is_list(Arguments) -> ok;
+check_function(_, connect, Connector) when not is_tuple(Connector), not is_function(Connector) -> ok;
+check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, function, arguments}", []).
 
-strategy_name('Elixir.Cluster.Strategy.Gossip') -> gossip;
-strategy_name('Elixir.Cluster.Strategy.AuthenticatedGossip') -> authenticated_gossip;
-strategy_name('Elixir.Cluster.Strategy.Epmd') -> epmd;
-strategy_name('Elixir.Cluster.Strategy.LocalEpmd') -> local_epmd;
-strategy_name('Elixir.Cluster.Strategy.ErlangHosts') -> erlang_hosts;
-strategy_name('Elixir.Cluster.Strategy.Kubernetes') -> kubernetes;
-strategy_name('Elixir.Cluster.Strategy.Kubernetes.DNS') -> kubernetes_dns;
-strategy_name('Elixir.Cluster.Strategy.Kubernetes.DNSSRV') -> kubernetes_dns_srv;
-strategy_name('Elixir.Cluster.Strategy.DNSPoll') -> dns;
-strategy_name(Name) when is_binary(Name) -> binary_to_atom(Name, utf8);
-strategy_name(Name) -> Name.
+%% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the cookie of this node.
+is_keyed_by_cookie(#{config := Config} = Topology) ->
+    text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
+        lists:all(fun(Key) -> maps:get(Key, Config, nil) =:= nil end, [secret, cookie_file, cookie_env]).
 
-%% The key of this strategy is made from the cookie if it has no secret, and cluster-host does not know the cookie.
-cookie(authenticated_gossip, Config) when not is_map_key(cookie_file, Config), not is_map_key(cookie_env, Config) ->
-    #{secret => erlang:get_cookie()};
-cookie(_, _) ->
-    #{}.
+%% JSON has no type for bytes.
+secret(Secret) ->
+    case is_binary(Secret) andalso not is_text(Secret) of
+        true -> #{secret => <<"0x", (binary:encode_hex(Secret))/binary>>, secret_is_hex => true};
+        false -> #{}
+    end.
 
-to_map(Map) when is_map(Map) -> Map;
-to_map(List) -> maps:from_list(List).
+%% Returns a keyword list as a map. As in `Keyword.get/2`, the first value of a key counts.
+-spec table(path(), term()) -> map().
+table(_, Map) when is_map(Map) -> Map;
+table(_, nil) -> #{};
+table(Path, List) -> maps:from_list(lists:reverse(pairs(Path, List))).
 
-%% Translates values to those of JSON. A key with the value `nil` is left out, as if it was not set.
-values(Map) ->
-    maps:map(fun(_, Value) -> value(Value) end, maps:filter(fun(_, Value) -> Value =/= nil end, Map)).
+pairs(Path, List) ->
+    is_list(List) andalso lists:all(fun(Item) -> is_tuple(Item) andalso tuple_size(Item) =:= 2 end, List) orelse
+        invalid(Path, "expected a keyword list or a map", []),
+    List.
 
-value(Map) when is_map(Map) -> values(Map);
-value([{Key, _} | _] = List) when is_atom(Key) -> values(to_map(List));
-value([_ | _] = List) ->
+%% Translates a value to one of JSON. A key with the value `nil` is left out, as if it was not set.
+-spec value(path(), term()) -> term().
+value(Path, Map) when is_map(Map) ->
+    Item = fun
+        (Key, []) -> case lists:member(Key, ?TABLES) of true -> #{}; false -> [] end;
+        (Key, Value) -> value(Path ++ [Key], Value)
+    end,
+    maps:from_list([{text(Key), Item(Key, Value)} || {Key, Value} <- maps:to_list(Map), Value =/= nil]);
+value(Path, [{_, _} | _] = List) ->
+    value(Path, table(Path, List));
+value(Path, [_ | _] = List) ->
     case io_lib:printable_unicode_list(List) of
-        true -> unicode:characters_to_binary(List);
-        false -> [value(Item) || Item <- List]
+        true -> text(List);
+        false -> [value(Path, Item) || Item <- List]
     end;
-value(Value) when is_atom(Value); is_binary(Value); is_number(Value); Value =:= [] ->
+value(Path, Binary) when is_binary(Binary) ->
+    is_text(Binary) orelse invalid(Path, "expected text in UTF-8", []),
+    Binary;
+value(_, Value) when is_atom(Value); is_number(Value); Value =:= [] ->
     Value;
-value(Value) ->
+value(Path, Value) ->
     case inet:ntoa(Value) of
-        %% cluster-host reports that the option is wrong.
-        {error, einval} -> unicode:characters_to_binary(io_lib:format("~tp", [Value]));
+        {error, einval} -> invalid(Path, "expected text, a number, an atom, an IP address, a list or a map", []);
         Address -> list_to_binary(Address)
     end.
+
+%% Returns whether a term is a binary in UTF-8.
+-spec is_text(term()) -> boolean().
+is_text(Term) ->
+    is_binary(Term) andalso unicode:characters_to_binary(Term) =:= Term.
+
+%% Returns a key or a name as text.
+-spec text(term()) -> binary().
+text(Atom) when is_atom(Atom) ->
+    atom_to_binary(Atom, utf8);
+text(Term) ->
+    case is_text(Term) orelse io_lib:printable_unicode_list(Term) of
+        true -> unicode:characters_to_binary(Term);
+        false -> unicode:characters_to_binary(io_lib:format("~0tp", [Term]))
+    end.
+
+%% Throws the error of an option. The text must not contain a value that can be secret.
+-spec invalid(path(), io:format(), [term()]) -> no_return().
+invalid(Path, Format, Arguments) ->
+    throw({invalid, [path(Path), ": ", io_lib:format(Format, Arguments)]}).
+
+path(Path) ->
+    lists:join($., lists:map(fun text/1, Path)).

@@ -118,5 +118,6 @@ defmodule ClusterHostTest do
   test "has the version of cluster-host" do
     {version, 0} = System.cmd(Application.app_dir(:cluster_host, "priv/cluster-host"), ["--version"])
     assert version == "cluster-host #{Application.spec(:cluster_host, :vsn)}\n"
+    assert File.read!("gleam.toml") =~ ~s(version = "#{Application.spec(:cluster_host, :vsn)}")
   end
 end

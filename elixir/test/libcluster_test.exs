@@ -1,5 +1,5 @@
 defmodule LibclusterTest do
-  @moduledoc "Configurations from the documentation of libcluster."
+  @moduledoc "Configurations from the documentation of libcluster. `LibclusterProjectsTest` has those of applications."
   use ExUnit.Case
   import TestNode
 
@@ -35,7 +35,7 @@ defmodule LibclusterTest do
     on_exit(fn -> File.rm_rf!(home) end)
     File.write!(Path.join(home, ".hosts.erlang"), "'127.0.0.1'.\n")
     topology = [strategy: Cluster.Strategy.ErlangHosts, config: [timeout: 30_000]]
-    names |> start_both(topology, env: [{'HOME', to_charlist(home)}]) |> wait_for_cluster()
+    names |> start_both(topology, env: [{~c"HOME", to_charlist(home)}]) |> wait_for_cluster()
   end
 
   test "Gossip, with functions that connect nodes", %{names: names} do
@@ -120,13 +120,13 @@ defmodule LibclusterTest do
       ]
     ]
 
-    service = 'elixir-plug-poc.production.svc.cluster.local'
+    service = ~c"elixir-plug-poc.production.svc.cluster.local"
 
     TestServers.start_dns(%{
-      {'myapp-headless', :a} => {127, 0, 0, 3},
-      {'my-app.example.com', :a} => {127, 0, 0, 4},
-      {'rancher-metadata', :a} => {127, 0, 0, 1},
-      {service, :srv} => {0, 0, 4000, 'pod-0.' ++ service}
+      {~c"myapp-headless", :a} => {127, 0, 0, 3},
+      {~c"my-app.example.com", :a} => {127, 0, 0, 4},
+      {~c"rancher-metadata", :a} => {127, 0, 0, 1},
+      {service, :srv} => {0, 0, 4000, ~c"pod-0." ++ service}
     })
 
     status = %{phase: "Running", podIP: "127.0.0.2", conditions: [%{type: "Ready", status: "True"}]}

@@ -30,6 +30,7 @@ defmodule TestNode do
 
   @doc """
   Starts a node. If `name` has no host, it is the beginning of a new name. The options are `paths` of code, `arguments`, and `env`.
+  With `distributed: false`, the node has no name.
   """
   def start(name, options \\ []) do
     unique = System.unique_integer([:positive])
@@ -41,16 +42,16 @@ defmodule TestNode do
     paths = Enum.flat_map(Keyword.get(options, :paths, apps), &["-pa", &1])
     arguments = ~w(-setcookie test -kernel logger #{handler}) ++ paths
 
-    {:ok, peer, _} =
-      :peer.start(%{
-        name: to_charlist(short),
-        host: to_charlist(host),
-        longnames: true,
-        connection: :standard_io,
-        wait_boot: @deadline_ms,
-        args: Enum.map(arguments ++ Keyword.get(options, :arguments, []), &to_charlist/1),
-        env: Keyword.get(options, :env, [])
-      })
+    settings = %{
+      connection: :standard_io,
+      wait_boot: @deadline_ms,
+      args: Enum.map(arguments ++ Keyword.get(options, :arguments, []), &to_charlist/1),
+      env: Keyword.get(options, :env, [])
+    }
+
+    naming = %{name: to_charlist(short), host: to_charlist(host), longnames: true}
+    naming = if Keyword.get(options, :distributed, true), do: naming, else: %{}
+    {:ok, peer, _} = :peer.start(Map.merge(settings, naming))
 
     pid = List.to_integer(:peer.call(peer, :os, :getpid, []))
     ExUnit.Callbacks.on_exit(fn -> File.rm(log) end)
@@ -66,12 +67,34 @@ defmodule TestNode do
   end
 
   @doc "Starts a process under a supervisor of the node."
-  def start_child(node, spec), do: {:ok, _} = call(node, :supervisor, :start_child, [:kernel_safe_sup, spec])
+  def start_child(node, spec) do
+    # A start must not block `kernel_safe_sup`, because the first connection starts the resolver under it.
+    own = %{id: :tests, start: {Supervisor, :start_link, [[], [strategy: :one_for_one, name: :tests]]}}
+    call(node, :supervisor, :start_child, [:kernel_safe_sup, own])
+    {:ok, _} = call(node, :supervisor, :start_child, [:tests, spec])
+  end
+
+  @doc "Compiles modules, and loads them into a node."
+  def define(node, source) do
+    for {module, code} <- Code.compile_string(source) do
+      :code.delete(module)
+      :code.purge(module)
+      {:module, _} = call(node, :code, :load_binary, [module, ~c"test", code])
+    end
+  end
+
+  @doc "Returns the names of the other members, in their order."
+  def others(node, arguments \\ []) do
+    Enum.sort(for %{self: false, name: name} <- call(node, ClusterHost, :members, arguments), do: name)
+  end
+
+  @doc "Waits until the log of a node contains a text."
+  def wait_for_log(node, text), do: wait_until(fn -> File.read!(node.log) =~ text end)
 
   @doc "Begins to keep the events of the node."
   def follow(node) do
     {:module, _} =
-      call(node, :code, :load_binary, [EventLog, 'EventLog', Application.get_env(:ex_unit, :event_log)])
+      call(node, :code, :load_binary, [EventLog, ~c"EventLog", Application.get_env(:ex_unit, :event_log)])
 
     start_child(node, EventLog.child_spec(nil))
   end
@@ -142,7 +165,7 @@ defmodule TestServers do
     path
   end
 
-  @doc "Serves one record for each name and type."
+  @doc "Serves one record, or a list of records, for each name and type."
   def start_dns(records) do
     {:ok, socket} = :gen_udp.open(53, [:binary, active: false, ip: :loopback])
 
@@ -160,7 +183,7 @@ defmodule TestServers do
 
   @doc "Serves JSON for each path."
   def start_http(bodies) do
-    {:ok, listener} = :gen_tcp.listen(80, [:binary, active: false, ip: :loopback])
+    {:ok, listener} = :gen_tcp.listen(80, [:binary, active: false, ip: :loopback, reuseaddr: true])
 
     serve(:http, fn -> :gen_tcp.accept(listener) end, fn socket ->
       with {:ok, "GET " <> request} <- :gen_tcp.recv(socket, 0) do
@@ -181,11 +204,17 @@ defmodule TestServers do
   end
 end
 
+# The process ID is the same in each namespace, so each run has its own directory.
+scratch = Path.join(System.tmp_dir!(), "cluster_host-#{System.os_time()}")
+File.mkdir!(scratch)
+System.put_env("TMPDIR", scratch)
+System.at_exit(fn _ -> File.rm_rf(scratch) end)
+
 # `scripts/test.sh` reads the result in the format of Rust tests.
-ExUnit.after_suite(fn %{total: total, failures: failures} ->
-  IO.puts(
-    "test result: #{if failures == 0, do: "ok", else: "FAILED"}. #{total - failures} passed; #{failures} failed"
-  )
+ExUnit.after_suite(fn %{total: total, failures: failures, excluded: excluded} ->
+  result = if failures == 0, do: "ok", else: "FAILED"
+  IO.puts("test result: #{result}. #{total - failures - excluded} passed; #{failures} failed")
 end)
 
-ExUnit.start(timeout: 300_000)
+# `make test-real` includes the tests that need Gleam or PostgreSQL.
+ExUnit.start(timeout: 300_000, exclude: [:real])

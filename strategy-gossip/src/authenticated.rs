@@ -52,13 +52,13 @@ impl Header {
 impl AuthenticatedCipher {
     /// Derives the keys from a secret.
     #[expect(clippy::expect_used, reason = "a derived key has 32 bytes, and the limit is 8,160")]
-    pub(crate) fn new(secret: &str) -> Self {
+    pub(crate) fn new(secret: impl AsRef<[u8]>) -> Self {
         let key = |salt: &[u8]| {
-            let key = hkdf::Salt::new(HKDF_SHA256, salt).extract(secret.as_bytes());
+            let key = hkdf::Salt::new(HKDF_SHA256, salt).extract(secret.as_ref());
             LessSafeKey::new(key.expand(&[b"aes-256-gcm"], &AES_256_GCM).expect("a short key").into())
         };
         let own_salt = b"cluster-host authenticated gossip v1";
-        let nonces = hkdf::Salt::new(HKDF_SHA256, own_salt).extract(secret.as_bytes());
+        let nonces = hkdf::Salt::new(HKDF_SHA256, own_salt).extract(secret.as_ref());
         Self {
             libcluster: key(b"libcluster authenticated gossip v1"),
             own: key(own_salt),

@@ -33,8 +33,8 @@ pub(crate) fn looks_encrypted(datagram: &[u8]) -> bool {
 
 impl Cipher {
     /// Creates the cipher for a secret. An empty secret also encrypts, as in libcluster.
-    pub(crate) fn new(secret: &str) -> Self {
-        let key: [u8; 32] = Sha256::digest(secret.as_bytes()).into();
+    pub(crate) fn new(secret: impl AsRef<[u8]>) -> Self {
+        let key: [u8; 32] = Sha256::digest(secret.as_ref()).into();
         Self { key, encryptor: Aes256Enc::new(&key.into()), decryptor: Aes256Dec::new(&key.into()) }
     }
 

@@ -59,6 +59,9 @@ pub struct Config {
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
+    /// Whether `secret` is written as `0x` and two hexadecimal digits for each byte. Set it if nodes with libcluster
+    /// have a secret that is not text. Default false. Not in libcluster.
+    pub secret_is_hex: bool,
     /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Write the same as for the connector
     /// `erlang`. Default `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
@@ -106,6 +109,7 @@ impl Default for Config {
             multicast_ttl: 1,
             broadcast_only: false,
             secret: Vec::new(),
+            secret_is_hex: false,
             cookie_file: None,
             cookie_env: None,
             max_clock_skew: DEFAULT_CLOCK_SKEW,
@@ -169,6 +173,9 @@ impl Config {
         }
         if self.secret.len() > LIST_MAX {
             error("secret", too_many(self.secret.len()));
+        }
+        if self.secret_is_hex && self.secret.is_empty() {
+            error("secret_is_hex", "has no effect without secret; set secret too".to_owned());
         }
         if let Some((option, message)) = self.cookie_error(kind) {
             error(option, message.to_owned());

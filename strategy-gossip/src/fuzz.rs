@@ -28,7 +28,7 @@ const DATAGRAMS_MAX: usize = 16;
 
 /// Passes datagrams to a node of `gossip` without a secret, and to a node with a secret.
 pub fn gossip(input: &[u8]) {
-    receive(Protection::gossip(&[]), datagrams(input).map(<[u8]>::to_vec));
+    receive(Protection::gossip(&[] as &[&str]), datagrams(input).map(<[u8]>::to_vec));
     let cipher = Cipher::new(SECRET);
     let variants = datagrams(input).flat_map(|plain| [plain.to_vec(), cipher.encrypt(plain, 0)]);
     receive(Protection::gossip(&[SECRET.to_owned()]), variants);

@@ -70,17 +70,17 @@ impl Format {
 impl Protection {
     /// Creates the protection of `gossip`. Without a secret, there is none.
     #[must_use]
-    pub fn gossip(secrets: &[String]) -> Self {
+    pub fn gossip(secrets: &[impl AsRef<[u8]>]) -> Self {
         if secrets.is_empty() {
             return Self(Ciphers::None);
         }
-        Self(Ciphers::Encrypted(secrets.iter().map(|secret| Cipher::new(secret)).collect()))
+        Self(Ciphers::Encrypted(secrets.iter().map(Cipher::new).collect()))
     }
 
     /// Creates the protection of `authenticated_gossip`.
     #[must_use]
-    pub fn authenticated_gossip(secrets: &[String]) -> Self {
-        Self(Ciphers::Authenticated(secrets.iter().map(|secret| AuthenticatedCipher::new(secret)).collect()))
+    pub fn authenticated_gossip(secrets: &[impl AsRef<[u8]>]) -> Self {
+        Self(Ciphers::Authenticated(secrets.iter().map(AuthenticatedCipher::new).collect()))
     }
 
     /// Reads the message in a datagram, and decrypts it in `buffer`.

@@ -44,6 +44,9 @@ pub struct PostgresConfig {
     /// `"cluster_nodes"`.
     #[serde(default)]
     pub table: TableName,
+    /// Name of the cluster in the table. Only nodes with the same name find each other there. Default: `cluster` of the
+    /// daemon.
+    pub cluster: Option<String>,
     /// Time between two heartbeats of a node. A killed node is down after at most six intervals and 5 s. Use the same value
     /// for all nodes. Default: "3s".
     #[serde(default = "heartbeat_interval")]

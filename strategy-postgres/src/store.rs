@@ -73,6 +73,7 @@ impl Registry for Postgres {
     }
 
     async fn connect(config: &PostgresConfig, cluster: &str) -> Result<Self> {
+        let cluster = config.cluster.as_deref().unwrap_or(cluster);
         let (table, channel) = (config.table.clone(), config.channel_name.clone());
         // libcluster_postgres sends to the lower case name, and listens to the exact one.
         let channels =

@@ -3,6 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc};
 
 use cluster_core::NodeName;
+use cluster_plugin::Registry;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -38,7 +39,15 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }) {
         warn!(err = %error, "cannot raise the limit of open files");
     }
-    let ended = prepare(args).and_then(|prepared| {
+    let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {
+        let mut registry = plugins::registry(&args.directory.plugins)?;
+        let prepared = match start {
+            Some(StartMessage { check: true, config, optional, .. }) => {
+                let errors = stdio::start::load(config, optional, &mut registry).err();
+                return Ok(stdio::start::send_errors(&errors.unwrap_or_default())?);
+            }
+            start => prepare(args, start, registry)?,
+        };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(serve(args, prepared))
     });
@@ -64,13 +73,11 @@ struct Prepared {
     watch: bool,
 }
 
-/// Reads the configuration, finds the plugins and opens the sockets. Errors that prevent the start are returned here.
-fn prepare(args: &RunArgs) -> anyhow::Result<Prepared> {
-    let start = args.stdio.then(stdio::read_start).transpose()?;
-    let mut registry = plugins::registry(&args.directory.plugins)?;
+/// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
+fn prepare(args: &RunArgs, start: Option<StartMessage>, mut registry: Registry) -> anyhow::Result<Prepared> {
     let (loaded, resumed) = match (start, &args.config) {
-        (Some(StartMessage { config, incarnation, members }), _) => {
-            (config::check_json(config, &mut registry), Some((incarnation, members)))
+        (Some(StartMessage { config, optional, incarnation, members, .. }), _) => {
+            (stdio::start::load(config, optional, &mut registry), Some((incarnation, members)))
         }
         (None, Some(file)) => (config::check(file, &|name| std::env::var(name).ok(), &mut registry), None),
         (None, None) => anyhow::bail!("--config is required"),

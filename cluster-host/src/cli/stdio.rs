@@ -2,9 +2,12 @@
 //!
 //! `docs/child-process.md` describes all messages.
 
+pub(super) mod start;
+
 use std::{
     io::{self, BufRead as _, Read as _},
     thread,
+    time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
@@ -16,11 +19,14 @@ use serde_json::{Value, json};
 use tokio::{runtime::Handle, sync::oneshot};
 use tracing::warn;
 
+use self::start::{FirstRound, OptionPath};
 use super::explain::explain;
 use crate::{clock, host::HostHandle};
 
 /// Limit of a line. The first one contains all members.
 const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Time between two checks whether the first round is over. No event reports that a topology has answered.
+const FIRST_ROUND_INTERVAL: Duration = Duration::from_millis(10);
 
 /// First line of standard input.
 #[derive(Debug, Deserialize)]
@@ -28,6 +34,12 @@ const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub(super) struct StartMessage {
     /// Configuration with the keys of the configuration file.
     pub(super) config: Value,
+    /// Options that are left out if they cause an error.
+    #[serde(default)]
+    pub(super) optional: Vec<OptionPath>,
+    /// Whether the daemon only checks the configuration.
+    #[serde(default)]
+    pub(super) check: bool,
     /// Number that grows with each start of the local node.
     pub(super) incarnation: u64,
     /// Members from before a restart of the daemon.
@@ -85,8 +97,10 @@ fn read_line() -> io::Result<String> {
 /// does not read must not delay the daemon.
 pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentExit>> {
     let (exit, exited) = oneshot::channel();
-    let (runtime, events) = (Handle::current(), host.subscribe());
-    thread::Builder::new().name("stdio events".to_owned()).spawn(move || send_events(&runtime, events))?;
+    let (runtime, handle, events) = (Handle::current(), host.clone(), host.subscribe());
+    thread::Builder::new()
+        .name("stdio events".to_owned())
+        .spawn(move || send_events(&runtime, &handle, events))?;
     let (runtime, host) = (Handle::current(), host.clone());
     thread::Builder::new()
         .name("stdio".to_owned())
@@ -94,8 +108,9 @@ pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentEx
     Ok(exited)
 }
 
-fn send_events(runtime: &Handle, mut events: Subscription<Event, Snapshot>) {
-    while let Some(delivery) = runtime.block_on(events.next()) {
+fn send_events(runtime: &Handle, host: &HostHandle, mut events: Subscription<Event, Snapshot>) {
+    let mut first_round = Some(FirstRound::default());
+    while let Some(delivery) = runtime.block_on(next_delivery(host, &mut events, &mut first_round)) {
         let end = events.cursor();
         let sent = match delivery {
             Delivery::Events(batch) => {
@@ -113,6 +128,25 @@ fn send_events(runtime: &Handle, mut events: Subscription<Event, Snapshot>) {
             return;
         }
     }
+}
+
+/// Waits for the next events. Sends `started` when the first round is over, and the parent process has all of its events.
+async fn next_delivery(
+    host: &HostHandle,
+    events: &mut Subscription<Event, Snapshot>,
+    first_round: &mut Option<FirstRound>,
+) -> Option<Delivery<Event, Snapshot>> {
+    while let Some(round) = first_round {
+        if let Ok(delivery) = tokio::time::timeout(FIRST_ROUND_INTERVAL, events.next()).await {
+            return delivery;
+        }
+        let snapshot = host.members();
+        if snapshot.revision <= events.cursor().revision && round.is_over(&snapshot, clock::now().instant) {
+            *first_round = None;
+            send(&json!({ "type": "started" })).ok()?;
+        }
+    }
+    events.next().await
 }
 
 fn handle_messages(runtime: &Handle, host: &HostHandle) -> ParentExit {

@@ -7,12 +7,12 @@ defmodule ClusterHost.Strategy do
           shop: [strategy: ClusterHost.Strategy, config: [strategy: "kubernetes", config: [...]]]
         ]
 
-  libcluster's functions `connect`, `disconnect` and `list_nodes` are used. The functions of `ClusterHost` are not available.
+  libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
   """
 
   @doc false
   def start_link([%{topology: topology, config: config} = state]) do
     functions = state |> Map.take([:connect, :disconnect, :list_nodes]) |> Map.to_list()
-    GenServer.start_link(:cluster_host, topologies: [{topology, functions ++ config}])
+    ClusterHost.start_link(topologies: [{topology, functions ++ config}])
   end
 end

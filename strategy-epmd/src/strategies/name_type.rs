@@ -6,7 +6,8 @@ use crate::dist::dial::is_long;
 
 /// Returns why a node with this host can never connect to the local node.
 pub(super) fn mismatch(host: &str, local: &LocalNode) -> Option<String> {
-    let local: &NodeName = local.name.as_ref()?;
+    // An Erlang node has this name until it gets a short or a long one.
+    let local: &NodeName = local.name.as_ref().filter(|name| name.as_str() != "nonode@nohost")?;
     let (here, there) = match (is_long(local.host()), is_long(host)) {
         (false, true) => ("a short name", "a long one"),
         (true, false) => ("a long name", "a short one"),
@@ -33,6 +34,7 @@ mod tests {
             ("a@127.0.0.1", "fd00::1", false),
             ("a@127.0.0.1", "localhost", true),
             ("", "db2", false),
+            ("nonode@nohost", "db2.example", false),
         ] {
             assert_eq!(mismatch(host, &local(name)).is_some(), is_refused, "{name} {host}");
         }

@@ -9,7 +9,7 @@ const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
 
 fn protection(kind: &str) -> Protection {
     match kind {
-        "plain" => Protection::gossip(&[]),
+        "plain" => Protection::gossip(&[] as &[&str]),
         "encrypted" => Protection::gossip(&["s".to_owned()]),
         _ => Protection::authenticated_gossip(&[kind.to_owned()]),
     }

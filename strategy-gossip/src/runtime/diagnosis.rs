@@ -59,7 +59,7 @@ struct Observation {
 /// Observes the network for a while.
 pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalNode) -> Vec<Check> {
     let protection = match Secrets::new(config, kind).read() {
-        Ok(protection) => protection.unwrap_or_else(|| Protection::gossip(&[])),
+        Ok(protection) => protection.unwrap_or_else(|| Protection::gossip(&[] as &[&str])),
         Err(reason) => {
             let help = reason.help().unwrap_or_default().to_owned();
             return vec![Check::fail("secret", reason.message(), help)];

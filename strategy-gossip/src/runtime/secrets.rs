@@ -13,13 +13,15 @@ use crate::{
 pub(super) struct Secrets {
     kind: StrategyKind,
     sources: Vec<Secret>,
+    /// Whether the secrets are hexadecimal.
+    is_hex: bool,
     /// Hash of the current secrets, to detect a change.
     hash: Option<[u8; 32]>,
 }
 
 impl Secrets {
     pub(super) fn new(config: &Config, kind: StrategyKind) -> Self {
-        Self { kind, sources: config.secrets(kind), hash: None }
+        Self { kind, sources: config.secrets(kind), is_hex: config.secret_is_hex, hash: None }
     }
 
     /// Reads the secrets. Returns the protection if it has changed.
@@ -37,6 +39,11 @@ impl Secrets {
             };
             Reason::from(format!("{:#}", Error::new(err))).with_help(help)
         })?;
+        let bytes = |secret: String| if self.is_hex { from_hex(&secret) } else { Some(secret.into_bytes()) };
+        let secrets: Vec<_> = secrets.into_iter().map(bytes).collect::<Option<_>>().ok_or_else(|| {
+            Reason::from("the secret is not hexadecimal")
+                .with_help("write 0x and two digits for each byte, or remove secret_is_hex")
+        })?;
         let mut hasher = Sha256::new();
         for secret in &secrets {
             hasher.update(secret.len().to_be_bytes());
@@ -49,5 +56,29 @@ impl Secrets {
             StrategyKind::Gossip => Protection::gossip(&secrets),
             StrategyKind::Authenticated => Protection::authenticated_gossip(&secrets),
         }))
+    }
+}
+
+/// Returns the bytes of a text such as `0x00ff`.
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |digit: u8| char::from(digit).to_digit(16);
+    let byte = |pair: &[u8]| match *pair {
+        [high, low] => u8::try_from(digit(high)? << 4 | digit(low)?).ok(),
+        _ => None,
+    };
+    text.strip_prefix("0x")?.as_bytes().chunks(2).map(byte).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_hexadecimal_secrets() {
+        assert_eq!(from_hex("0x00fF2d"), Some(vec![0, 255, 45]));
+        assert_eq!(from_hex("0x"), Some(Vec::new()));
+        for bad in ["00ff", "0x0", "0x+1", "0xgg"] {
+            assert_eq!(from_hex(bad), None, "{bad}");
+        }
     }
 }

@@ -1,0 +1,112 @@
+//! The start of `run --stdio`: the check of the configuration, and the end of the first connection attempts.
+
+use std::time::{Duration, Instant};
+
+use cluster_core::{ConnectionState, Health, Snapshot, TopologyStatus};
+use cluster_plugin::{Registry, connectors::stdio::send};
+use cluster_sdk::config::key_path;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tracing::warn;
+
+use crate::config::{self, Diagnostic, LoadedConfig};
+
+/// Time for the answers to the first heartbeat of `gossip`. A running daemon answers a new node within 20 ms.
+const HEARTBEAT_ANSWERS: Duration = Duration::from_millis(100);
+
+/// Keys that lead to an option, such as `["topologies", "shop", "config", "port"]`.
+#[derive(Debug, Deserialize)]
+pub(in crate::cli) struct OptionPath(Vec<String>);
+
+/// Detects when each topology has its first answer, and each node its first connection attempt.
+#[derive(Debug, Default)]
+pub(super) struct FirstRound {
+    /// Time since which a strategy waits for heartbeats.
+    listening_since: Option<Instant>,
+}
+
+/// Checks a configuration. An option in `optional` that causes an error is left out, with a warning.
+pub(in crate::cli) fn load(
+    mut config: Value,
+    mut optional: Vec<OptionPath>,
+    registry: &mut Registry,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    let mut ignored = Vec::new();
+    // An unknown key hides the errors in the values of its table, so one pass is not enough.
+    loop {
+        let errors = match config::check_json(config.clone(), registry) {
+            Ok(loaded) => {
+                for (option, details) in ignored {
+                    warn!(%option, %details, "option is ignored");
+                }
+                return Ok(loaded);
+            }
+            Err(errors) => errors,
+        };
+        let within = |path: String| errors.iter().find(|error| error.is_within(&path));
+        // An error about two options has the path of only one of them.
+        let is_direct = optional.iter().any(|option| within(option.text()).is_some());
+        let count = optional.len();
+        optional.retain(|option| {
+            let Some(error) = within(if is_direct { option.text() } else { option.table_text() }) else {
+                return true;
+            };
+            option.remove_from(&mut config);
+            ignored.push((option.text(), without_file(error)));
+            false
+        });
+        if optional.len() == count {
+            return Err(errors);
+        }
+    }
+}
+
+/// Sends the message `checked`, with the errors of a configuration.
+pub(in crate::cli) fn send_errors(errors: &[Diagnostic]) -> std::io::Result<()> {
+    let errors: Vec<_> = errors.iter().map(without_file).collect();
+    send(&json!({ "type": "checked", "errors": errors }))
+}
+
+fn without_file(error: &Diagnostic) -> String {
+    let line = error.to_string();
+    line.strip_prefix(&format!("{}: ", error.file.display())).unwrap_or(&line).to_owned()
+}
+
+impl OptionPath {
+    fn text(&self) -> String {
+        self.0.iter().fold(String::new(), |path, key| key_path(&path, key))
+    }
+
+    /// Returns the path of the table that contains the option.
+    fn table_text(&self) -> String {
+        Self(self.0.split_last().map_or_else(Vec::new, |(_, table)| table.to_vec())).text()
+    }
+
+    fn remove_from(&self, config: &mut Value) {
+        if let Some((key, table)) = self.0.split_last()
+            && let Some(Value::Object(table)) = table.iter().try_fold(config, |value, key| value.get_mut(key))
+        {
+            table.remove(key);
+        }
+    }
+}
+
+impl FirstRound {
+    /// Returns whether the first round is over. A failure ends it too, so that a node that is alone does not wait.
+    pub(super) fn is_over(&mut self, snapshot: &Snapshot, now: Instant) -> bool {
+        let is_awaited = |status: &TopologyStatus| {
+            !status.answered && matches!(status.health, Health::Starting | Health::Running)
+        };
+        // A strategy with heartbeats needs seconds until it knows that no further node exists.
+        for status in snapshot.topologies.values().filter(|status| is_awaited(status)) {
+            if status.heartbeat_timeout_ms.is_none()
+                || now < *self.listening_since.get_or_insert(now) + HEARTBEAT_ANSWERS
+            {
+                return false;
+            }
+        }
+        // Only the first attempt is shown as `connecting`.
+        let mut reports = snapshot.members.values().flat_map(|member| member.topologies.iter());
+        !reports.any(|report| report.connection == ConnectionState::Connecting)
+    }
+}

@@ -1,0 +1,28 @@
+%% Translates the options of dns_cluster 0.3 to a topology with the strategy `dns`.
+-module(cluster_host_dns_cluster).
+-export([take_topologies/1]).
+
+%% Returns the topology, unless there is no query, and the other options. `log` has no effect: each connection is logged.
+-spec take_topologies(map()) -> {[{dns_cluster, map()}], map()}.
+take_topologies(#{query := Query} = Options) ->
+    Topology = #{
+        strategy => dns,
+        config => #{
+            query => queries(Query),
+            resource_types => maps:get(resource_types, Options, nil),
+            polling_interval => maps:get(interval, Options, nil)
+        },
+        opts => #{deadline => case maps:get(connect_timeout, Options, nil) of infinity -> nil; Timeout -> Timeout end}
+    },
+    {[{dns_cluster, Topology} || queries(Query) =/= []], maps:without([query, resource_types, interval, connect_timeout, log], Options)}.
+
+queries(Nothing) when Nothing =:= ignore; Nothing =:= nil; Nothing =:= <<>>; Nothing =:= [] ->
+    [];
+queries(Name) when is_binary(Name) ->
+    [Name];
+queries({Basename, Name}) when is_binary(Basename), is_binary(Name) ->
+    [<<Basename/binary, "@", Name/binary>>];
+queries([First | Rest]) ->
+    queries(First) ++ queries(Rest);
+queries(_) ->
+    cluster_host_config:invalid([query], "expected a string, {basename, string}, a list of these, or :ignore", []).

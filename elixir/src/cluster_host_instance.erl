@@ -1,0 +1,129 @@
+%% The supervisor of one `ClusterHost`. Its children are the server `cluster_host`, and the supervisor of libcluster if a topology
+%% needs it.
+-module(cluster_host_instance).
+-behaviour(supervisor).
+
+-export([start_link/1, server/1, started/1]).
+-export([init/1, start_server/1, start_libcluster/1]).
+
+%% Time limit for the check of the configuration, which takes milliseconds.
+-define(CHECK_MS_MAX, 30000).
+
+%% Checks the options, and returns after the first connection attempts.
+-spec start_link(term()) -> {ok, pid()} | ignore | {error, {invalid_configuration, binary()} | term()}.
+start_link(Argument) ->
+    try checked_options(cluster_host_secret:reveal(Argument)) of
+        ignore ->
+            ignore;
+        Options ->
+            Hidden = cluster_host_secret:hide(Options),
+            case maps:get(name, Options, nil) of
+                Name when Name =:= nil; Name =:= cluster_host -> supervisor:start_link(?MODULE, Hidden);
+                Name when is_atom(Name) -> supervisor:start_link({local, Name}, ?MODULE, Hidden);
+                Name -> supervisor:start_link(Name, ?MODULE, Hidden)
+            end
+    catch
+        throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}}
+    end.
+
+%% Returns the server of an instance.
+-spec server(supervisor:sup_ref()) -> pid() | cluster_host.
+server(cluster_host) ->
+    cluster_host;
+server(Instance) ->
+    {cluster_host, Pid, _, _} = lists:keyfind(cluster_host, 1, supervisor:which_children(Instance)),
+    Pid.
+
+%% Ends the wait of `start_link`. Further calls have no effect.
+-spec started(reference()) -> ok.
+started(Starter) ->
+    Starter ! {Starter, started},
+    ok.
+
+init(Hidden) ->
+    Options = cluster_host_secret:reveal(Hidden),
+    Server = #{id => cluster_host, start => {?MODULE, start_server, [Hidden]}, modules => [cluster_host]},
+    Libcluster = #{id => libcluster, start => {?MODULE, start_libcluster, [Hidden]}, type => supervisor},
+    {ok, {#{intensity => 3, period => 5}, [Server | [Libcluster || cluster_host_config:delegated(Options) =/= []]]}}.
+
+start_server(Hidden) ->
+    #{start_timeout := Timeout} = cluster_host_secret:reveal(Hidden),
+    Starter = alias([reply]),
+    %% The first instance is the one of the functions without a name.
+    Started =
+        case gen_server:start_link({local, cluster_host}, cluster_host, {Hidden, Starter}, []) of
+            {error, {already_started, _}} -> gen_server:start_link(cluster_host, {Hidden, Starter}, []);
+            Other -> Other
+        end,
+    [await_first_round(Pid, Starter, Timeout) || {ok, Pid} <- [Started]],
+    unalias(Starter),
+    receive {Starter, started} -> ok after 0 -> ok end,
+    Started.
+
+await_first_round(Server, Starter, Timeout) ->
+    Monitor = monitor(process, Server),
+    receive
+        {Starter, started} -> ok;
+        {'DOWN', Monitor, _, _, _} -> ok
+    after Timeout ->
+        Timeout > 0 andalso
+            logger:warning("cluster-host: the start continues after ~b ms (start_timeout), before each node was tried", [Timeout])
+    end,
+    demonitor(Monitor, [flush]).
+
+start_libcluster(Hidden) ->
+    apply('Elixir.Cluster.Supervisor', start_link, [[cluster_host_config:delegated(cluster_host_secret:reveal(Hidden)), []]]).
+
+checked_options(Argument) ->
+    case cluster_host_config:options(Argument) of
+        ignore ->
+            ignore;
+        Options ->
+            Errors = check(Options),
+            Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
+            [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
+            Options
+    end.
+
+%% Returns the errors that cluster-host finds. If it cannot run on this system, there are none, and the server logs the reason.
+check(Options) ->
+    Line = [cluster_host_json:encode((cluster_host_config:start_message(Options))#{check => true, incarnation => 0}), $\n],
+    {Program, Plugins} = cluster_host_config:program(Options),
+    %% The end of a port must not end the caller, or leave messages in its mailbox.
+    {Pid, Monitor} = spawn_monitor(fun() ->
+        try open_port({spawn_executable, Program}, [{args, ["run", "--stdio", "--plugins", Plugins]}, binary, exit_status]) of
+            Port ->
+                Port ! {self(), {command, Line}},
+                exit({output, output(Port, [])})
+        catch
+            error:_ -> ok
+        end
+    end),
+    receive
+        {'DOWN', Monitor, _, _, {output, Lines}} -> lists:flatmap(fun errors/1, Lines);
+        {'DOWN', Monitor, _, _, _} -> []
+    after ?CHECK_MS_MAX ->
+        exit(Pid, kill),
+        demonitor(Monitor, [flush]),
+        []
+    end.
+
+output(Port, Output) ->
+    receive
+        {Port, {data, Data}} -> output(Port, [Output | Data]);
+        {Port, {exit_status, _}} -> binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])
+    end.
+
+errors(Line) ->
+    try cluster_host_json:decode(Line) of
+        #{<<"type">> := <<"checked">>, <<"errors">> := Errors} ->
+            Errors;
+        #{<<"level">> := <<"warn">>, <<"text">> := Text} ->
+            %% On a node with a name, the process that starts next logs the same.
+            is_alive() orelse logger:warning("cluster-host: ~ts", [Text]),
+            [];
+        _ ->
+            []
+    catch
+        error:_ -> []
+    end.

@@ -1,0 +1,160 @@
+defmodule StartTest do
+  use ExUnit.Case
+  import TestNode
+
+  # Longer than the time limit of a call to a node, so a start that waits for it fails the test.
+  @never 600_000
+
+  # As in bitwalker/libcluster#109, where the next child passes `Node.list()` to Mnesia.
+  test "the next child sees the nodes of Epmd, DNSPoll and the Kubernetes strategies" do
+    name = "app#{System.unique_integer([:positive])}"
+    other = start("#{name}@127.0.0.2")
+    service = ~c"shop.prod.svc.cluster.local"
+    TestServers.start_dns(%{{service, :a} => {127, 0, 0, 2}, {service, :srv} => {0, 0, 1, ~c"127.0.0.2"}})
+    pod = %{metadata: %{name: "p", namespace: "prod", uid: "1"}, spec: %{}, status: %{podIP: "127.0.0.2"}}
+    pods = %{metadata: %{resourceVersion: "1"}, items: [pod]}
+    TestServers.start_http(%{"/api/v1/namespaces/prod/pods" => pods})
+
+    kubernetes = [
+      kubernetes_master: "http://127.0.0.1",
+      insecure_skip_tls_verify: true,
+      kubernetes_node_basename: name,
+      kubernetes_selector: "app=shop",
+      kubernetes_namespace: "prod",
+      kubernetes_ip_lookup_mode: :pods
+    ]
+
+    for {strategy, config} <- [
+          {Cluster.Strategy.Epmd, hosts: [other.name]},
+          {Cluster.Strategy.DNSPoll, query: "#{service}", node_basename: name},
+          {Cluster.Strategy.Kubernetes.DNS, service: "#{service}", application_name: name},
+          {Cluster.Strategy.Kubernetes, kubernetes}
+        ] do
+      a = start("a")
+
+      define(
+        a,
+        "defmodule Slow do def connect(node), do: Process.sleep(300) && :net_kernel.connect_node(node) end"
+      )
+
+      topologies = [shop: [strategy: strategy, config: config, connect: {Slow, :connect, []}]]
+      options = [topologies: topologies, program: TestServers.program(), start_timeout: @never]
+      next = %{id: :next, start: {Agent, :start_link, [:erlang, :nodes, [], [name: :next]]}}
+      children = [{ClusterHost, options}, next]
+      start_child(a, %{id: :shop, start: {Supervisor, :start_link, [children, [strategy: :one_for_one]]}})
+
+      assert {strategy, call(a, :sys, :get_state, [:next])} == {strategy, [other.name]}
+      assert call(a, ClusterHost, :await_members, [2, 0]) == :ok
+      kill([a.pid])
+    end
+  end
+
+  test "a node that is alone does not wait" do
+    slow = [multicast_if: "127.0.0.1", heartbeat_interval: "10m", heartbeat_timeout: "1h"]
+
+    topologies = [
+      silent: [strategy: "authenticated_gossip", config: slow ++ [secret: "alone"]],
+      stopped: [strategy: "epmd", config: [hosts: [:"stopped@127.0.0.1"]]],
+      failing: [
+        strategy: "dns",
+        config: [query: "shop.test", node_basename: "a", nameservers: ["127.0.0.1:1"]]
+      ],
+      empty: [strategy: "exec", config: [command: ["true"]]]
+    ]
+
+    a = start_clustered("a", topologies: topologies, start_timeout: @never)
+    assert others(a) == [:"stopped@127.0.0.1"]
+    start_clustered("b", topologies: [], start_timeout: @never)
+    start_clustered("c", topologies: topologies, start_timeout: @never, program: "/missing")
+  end
+
+  test "the start has a time limit" do
+    topology = [strategy: "exec", config: [command: ["sleep", "600"], timeout: "10m"]]
+    a = start_clustered("a", topologies: [shop: topology], start_timeout: 200)
+    wait_for_log(a, "the start continues after 200 ms (start_timeout)")
+  end
+
+  # The node of the tests has no name, as with `mix test` in an application.
+  test "a wrong configuration fails the start, also on a node without a name" do
+    shop = &[topologies: [shop: &1]]
+    named = start("a")
+
+    for {options, text} <- [
+          {shop.(strategy: "gosip"), ~r/topologies.shop.strategy: .*gossip/},
+          {shop.(config: []), "topologies.shop.strategy"},
+          {shop.(strategy: "gossip", config: [hosts: []]), "topologies.shop.config.hosts: unknown key"},
+          {shop.(strategy: :epmd, config: [hosts: []]), "topologies.shop.config.hosts: is empty"},
+          {shop.(strategy: "gossip", config: "hunter2"), "topologies.shop.config: expected a keyword list"},
+          {shop.(strategy: "gossip", config: [secret: {:system, "hunter2"}]), "shop.config.secret: expected"},
+          {shop.(strategy: "gossip", connect: &Node.connect/1), "shop.connect: expected {module, function"},
+          {[topologys: []], "topologys: unknown key; did you mean `topologies`?"},
+          {[start_timeout: "5s"], "start_timeout: expected a number"},
+          {[query: 5], "query: expected a string"},
+          {[query: "shop.test", resource_types: [:mx]], "resource_types"},
+          # libcluster 3.5.0 fails with these too.
+          {[nil, [name: Shop.Cluster]], "topologies: expected a keyword list"},
+          {[[a: [strategy: Cluster.Strategy.Epmd], a: [strategy: Cluster.Strategy.Epmd]]], "defined twice"},
+          {shop.(strategy: Cluster.Strategy.Gosip), "Cluster.Strategy.Gosip"},
+          {shop.(strategy: Cluster.Strategy.Gossip, config: [multicast_if: "eth0"]), "config.multicast_if"},
+          {shop.(strategy: Cluster.Strategy.Epmd, config: [hosts: :a@b]), "config.hosts"},
+          {shop.(strategy: Cluster.Strategy.Kubernetes.DNS, config: [service: "s"]), "application_name"},
+          {shop.(strategy: Cluster.Strategy.Rancher), "config.node_basename: is required"}
+        ] do
+      assert {:error, {%ArgumentError{message: message}, _}} = error = ClusterHost.start_link(options)
+      assert message =~ text
+      refute message =~ "hunter2"
+      assert call(named, ClusterHost, :start_link, [options]) == error
+    end
+
+    assert Process.info(self(), :messages) == {:messages, []}
+  end
+
+  test "the error of an application is readable" do
+    a = start("a")
+    child = ClusterHost.child_spec(topologies: [shop: [strategy: "gosip"]])
+    {:error, {reason, _child}} = call(a, :supervisor, :start_child, [:kernel_safe_sup, child])
+
+    assert Exception.format_exit(reason) =~
+             ~r/\(ArgumentError\) .* is invalid:\n *topologies.shop.strategy: no plugin has the strategy "gosip"; did you/
+  end
+
+  test "a node that gets its name later joins the cluster" do
+    b = start("b")
+    topologies = [list: [strategy: "epmd", config: [hosts: [b.name]]], local: [strategy: "local_epmd"]]
+    a = start_clustered("a", [topologies: topologies, start_timeout: @never], distributed: false)
+    {:ok, _} = call(a, :net_kernel, :start, [[a.name, :longnames]])
+    wait_for_cluster([a, b])
+  end
+
+  test "a cookie that is set after the start becomes the key" do
+    topology = [strategy: Cluster.Strategy.AuthenticatedGossip, config: [multicast_if: "127.0.0.1"]]
+    a = start_clustered("a", topologies: [shop: topology])
+    b = start("b")
+    for node <- [a, b], do: call(node, :erlang, :set_cookie, [:later])
+    start_child(b, ClusterHost.child_spec(topologies: [shop: topology]))
+    wait_for_cluster([a, b])
+  end
+
+  test "several instances run in one node, with the arguments of Cluster.Supervisor" do
+    list = &[shop: [strategy: Cluster.Strategy.Epmd, config: [hosts: [&1]]]]
+    a = start_clustered("a", [list.(:"one@127.0.0.1"), [name: Shop.Cluster]])
+    start_child(a, %{ClusterHost.child_spec([list.(:"two@127.0.0.1"), [name: Jobs.Cluster]]) | id: :jobs})
+    {:ok, unnamed} = start_child(a, %{ClusterHost.child_spec([list.(:"three@127.0.0.1")]) | id: :unnamed})
+
+    assert others(a) == [:"one@127.0.0.1"]
+    assert others(a, [Shop.Cluster]) == [:"one@127.0.0.1"]
+    assert others(a, [Jobs.Cluster]) == [:"two@127.0.0.1"]
+    assert call(a, ClusterHost, :explain, [Jobs.Cluster, :"two@127.0.0.1"]) =~ "never connected"
+    assert others(a, [unnamed]) == [:"three@127.0.0.1"]
+  end
+
+  test "pairs with binary keys are a table, and so is an empty list" do
+    TestServers.start_http(%{"/nodes" => ["b@127.0.0.1"]})
+
+    for headers <- [[{"Accept", "application/json"}], [{~c"Accept", ~c"application/json"}], []] do
+      topology = [strategy: "http", config: [url: "http://127.0.0.1/nodes", headers: headers], opts: []]
+      a = start_clustered("a", topologies: [shop: topology], node: [attributes: []], start_timeout: @never)
+      assert others(a) == [:"b@127.0.0.1"]
+    end
+  end
+end
