@@ -86,9 +86,11 @@ pub struct KubernetesConfig {
     /// node immediately. Default "leaving". Not in libcluster, whose Endpoints contain no such pods.
     #[serde(default)]
     pub terminating: Terminating,
-    /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default "ipv4".
+    /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default with "pods": the primary address of each
+    /// pod, as in libcluster. Default with Services: the family of the address in the name of the local node, or of
+    /// `pod_ip`, or of `KUBERNETES_SERVICE_HOST`, otherwise "ipv4". Not in libcluster.
     #[serde(default)]
-    pub prefer: IpFamily,
+    pub prefer: Option<IpFamily>,
     /// Field selector, for example "metadata.name=myapp-abc", or "spec.nodeName!=node-7" for pods. Not in libcluster.
     #[serde(default)]
     pub field_selector: Option<String>,
@@ -182,12 +184,11 @@ pub enum Terminating {
 }
 
 /// IP family of an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub enum IpFamily {
     /// IPv4.
-    #[default]
     Ipv4,
     /// IPv6.
     Ipv6,

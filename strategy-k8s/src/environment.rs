@@ -2,7 +2,7 @@
 
 use std::{env, net::IpAddr};
 
-use crate::config::KubernetesConfig;
+use crate::config::{IpFamily, KubernetesConfig};
 
 /// Environment variables that the strategy uses.
 #[derive(Debug, Clone, Default)]
@@ -11,6 +11,8 @@ pub(crate) struct PodEnvironment {
     pub(crate) cluster_domain: Option<String>,
     /// `KUBERNETES_SERVICE_HOST` and `KUBERNETES_SERVICE_PORT`, which each pod has.
     pub(crate) api_server: Option<String>,
+    /// Family of `KUBERNETES_SERVICE_HOST`, which is the primary family of the cluster.
+    pub(crate) family: Option<IpFamily>,
     /// `POD_NAME`, else `HOSTNAME`.
     pub(crate) pod_name: Option<String>,
     /// `POD_IP`.
@@ -30,6 +32,7 @@ impl PodEnvironment {
                 let port = set("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".to_owned());
                 format!("{host}:{port}")
             }),
+            family: set("KUBERNETES_SERVICE_HOST").and_then(|host| IpFamily::of(&host)),
             pod_name: set("POD_NAME").or_else(|| set("HOSTNAME")),
             pod_ip: set("POD_IP").and_then(|address| address.parse().ok()),
         }

@@ -19,7 +19,7 @@ use cluster_sdk::{Node, NodeName, Reason, View};
 
 use self::entry::{PodEntry, PodKey, PodState};
 use crate::{
-    config::IpFamily,
+    config::{IpFamily, Mode},
     endpoint::{Condition, PodStatus},
     naming::NamingError,
     object::{Object, ObjectKey},
@@ -114,6 +114,22 @@ impl PodTable {
     /// Whether objects of a scope are known.
     pub(crate) fn has_objects_in(&self, scope: &Scope) -> bool {
         self.objects.keys().any(|key| scope.has(key))
+    }
+
+    /// Returns the IP family of the node names, if these objects have only addresses of the other one. The names have a
+    /// family if it is configured, or if the known pods of the scope have it.
+    pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
+        let wanted = Some(self.policy.prefer);
+        let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
+        let is_missing =
+            endpoints.peek().is_some() && endpoints.all(|endpoint| IpFamily::of(&endpoint.address) != wanted);
+        let is_in_use = || {
+            let mut observations = self.pods.values().flat_map(|entry| &entry.observations);
+            observations.any(|(key, observation)| scope.has(key) && observation.family == wanted)
+        };
+        let is_in_names = self.policy.naming.mode != Mode::Hostname;
+        wanted
+            .filter(|_| is_missing && is_in_names && (self.policy.configured_family.is_some() || is_in_use()))
     }
 
     /// Replaces all objects of a scope.
@@ -252,7 +268,7 @@ impl PodTable {
         }
         let is_truncated = object.is_truncated();
         let mut entry = ObjectEntry { service, pods: Vec::new(), is_truncated };
-        for endpoint in object.into_endpoints(self.policy.prefer) {
+        for endpoint in object.into_endpoints(self.policy.configured_family) {
             let observation = Observation::new(&endpoint, &self.policy);
             entry.add_observation(PodKey::of(endpoint), &key, observation, &mut self.pods);
         }

@@ -17,6 +17,9 @@ pub(crate) struct Policy {
     pub(crate) naming: Naming,
     pub(crate) include: Include,
     pub(crate) terminating: Terminating,
+    /// Option `prefer`.
+    pub(crate) configured_family: Option<IpFamily>,
+    /// Family of the slices to use if a Service has both. Slices do not show which one is the primary family.
     pub(crate) prefer: IpFamily,
     pub(crate) own: OwnPod,
 }
@@ -44,13 +47,20 @@ impl Policy {
             naming,
             include: config.include(),
             terminating: config.terminating,
-            prefer: config.prefer,
+            configured_family: config.prefer,
+            prefer: config.prefer.or_else(|| own.family()).or(environment.family).unwrap_or(IpFamily::Ipv4),
             own,
         }
     }
 }
 
 impl OwnPod {
+    /// Returns the IP family of the local node. Erlang nodes connect only within one family.
+    fn family(&self) -> Option<IpFamily> {
+        let named = self.node.as_ref().and_then(|node| IpFamily::of(node.as_str().split_once('@')?.1));
+        named.or_else(|| IpFamily::of(&self.address?.to_string()))
+    }
+
     /// Whether an endpoint belongs to this pod.
     pub(crate) fn is(&self, endpoint: &Endpoint) -> bool {
         let is_here = self.namespace.as_deref().is_none_or(|namespace| *namespace == *endpoint.namespace);

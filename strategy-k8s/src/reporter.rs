@@ -5,6 +5,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 use cluster_sdk::{Changes, Context, Node, NodeName, Reason, ReportError, View};
 
 use crate::{
+    config::IpFamily,
     object::{Object, ObjectKey},
     pod_table::{NodeChanges, PodTable, Scope},
 };
@@ -80,6 +81,11 @@ impl<H: ReportSink> Reporter<H> {
     /// Whether objects of a scope are known.
     pub(crate) fn has_objects_in(&self, scope: &Scope) -> bool {
         self.state.borrow().table.has_objects_in(scope)
+    }
+
+    /// See [`PodTable::missing_family`].
+    pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
+        self.state.borrow().table.missing_family(scope, objects)
     }
 
     /// Handles the list of all objects in the scope of a watcher.

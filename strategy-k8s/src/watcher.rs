@@ -6,7 +6,7 @@
 //!  list ─► complete ─► watch ──(ends each minute, or with an error)──► watch
 //!   │ 403, 404           │ 403, or watches end immediately              │
 //!   ▼                    ▼                                              │
-//!  next kind of        poll: list, wait, list … ─── every five minutes ─┘
+//!  next kind of        poll: list, wait, list … ─── after a while ──────┘
 //!  object
 //! ```
 //!
@@ -16,10 +16,11 @@
 mod poll;
 mod retry;
 
-use std::{pin::pin, rc::Rc, time::Duration};
+use std::{pin::pin, rc::Rc, slice, time::Duration};
 
 use cluster_sdk::Reason;
 use futures_util::{Stream, StreamExt as _};
+use http::StatusCode;
 use kube::{
     Api, Client,
     runtime::watcher::{self, Event, ListSemantic, watcher},
@@ -34,6 +35,7 @@ pub(crate) use self::retry::BACKOFF;
 use self::retry::RetryState;
 use crate::{
     client::RequestOutcome,
+    config::IpFamily,
     error::{ApiError, ErrorKind, Verb},
     object::{EndpointSlice, Endpoints, Object, ObjectKind, Pod},
     pod_table::Scope,
@@ -47,8 +49,9 @@ use crate::{
 const WATCH_SECS: u32 = 60;
 /// Time limit for the next page of a list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two attempts to use the preferred kind of object, or a watch, while an alternative is in use.
-const PREFERRED_RETRY_INTERVAL: Duration = Duration::from_secs(300);
+/// Time between two attempts to use a missing permission while an alternative is in use. With the requests, a changed
+/// Role takes effect within 30 s.
+const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(25);
 /// Maximum number of objects in a list. 5,000 pods have 51 slices.
 const OBJECTS_MAX: usize = 100_000;
 
@@ -61,8 +64,12 @@ pub(crate) struct NamespaceWatcher<H> {
     client: Client,
     outcomes: UnboundedReceiver<RequestOutcome>,
     retry: RetryState,
-    /// Why an alternative is in use.
-    note: Option<Reason>,
+    /// Why the preferred kind of object is not in use.
+    fallback: Option<Reason>,
+    /// Why the preferred kind of object is polled. It stays until a watch is accepted, so attempts change no status.
+    no_watch: Option<Reason>,
+    /// Number of truncated objects in the last list.
+    truncated: usize,
     /// Health of the watcher if the preferred kind of object is refused and the next kind does not help.
     refused: Option<Health>,
     /// Kind of object that was listed last.
@@ -104,7 +111,9 @@ impl<H: ReportSink> NamespaceWatcher<H> {
             client,
             outcomes,
             retry: RetryState::default(),
-            note: None,
+            fallback: None,
+            no_watch: None,
+            truncated: 0,
             refused: None,
             listed: None,
         }
@@ -124,14 +133,15 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     break;
                 };
                 let (note, health) = self.refusal(*kind, &error);
-                self.note(note);
+                self.no_watch = None;
+                self.fallback.get_or_insert(note);
                 self.refused.get_or_insert(health);
             }
             if let Some(health) = self.refused.take() {
                 self.reporter.handle_health(self.id, health);
                 sleep(self.retry.wait_after_refusal(fastrand::f64())).await;
             }
-            self.note = None;
+            self.fallback = None;
         }
     }
 
@@ -152,23 +162,21 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         let mut listed: Vec<O> = Vec::new();
         let mut is_listing = true;
         // If an alternative is in use, the watch ends after a while to try the preferred kind again.
-        let again_at = self.note.is_some().then(|| Instant::now() + PREFERRED_RETRY_INTERVAL);
+        let again_at = self.fallback.is_some().then(|| Instant::now() + PERMISSION_RETRY_INTERVAL);
         loop {
             let healthy_at = self.retry.healthy_at();
             let event = tokio::select! {
                 Some(answer) = self.outcomes.recv() => {
-                    self.handle_outcome(answer);
-                    if self.retry.are_watches_interrupted() {
-                        let message = "each watch ends immediately";
-                        return WatchEnd::NoWatch(ApiError::failed(Verb::Watch, message));
+                    match self.handle_outcome_of_watcher(answer) {
+                        Some(end) => return end,
+                        None => continue,
                     }
-                    continue;
                 }
                 () = until(healthy_at) => {
                     self.report_healthy();
                     continue;
                 }
-                () = until(again_at) => return WatchEnd::Relist,
+                () = until(again_at), if !is_listing => return WatchEnd::Relist,
                 event = next(&mut events, is_listing) => event,
             };
             match event {
@@ -187,6 +195,9 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                 Some(Ok(Event::InitDone)) => {
                     is_listing = false;
                     self.handle_list(std::mem::take(&mut listed));
+                }
+                Some(Ok(Event::Apply(object))) if self.missing_family(slice::from_ref(&object)).is_some() => {
+                    return WatchEnd::Relist;
                 }
                 Some(Ok(Event::Apply(object))) => {
                     self.reporter.handle_object(object);
@@ -249,14 +260,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     fn handle_list<O: Object>(&mut self, objects: Vec<O>) {
         self.retry.handle_list(Instant::now());
         self.listed = Some(O::KIND);
-        let truncated = objects.iter().filter(|object| object.is_truncated()).count();
+        self.truncated = objects.iter().filter(|object| object.is_truncated()).count();
         self.reporter.handle_list(self.id, &self.scope(), objects);
-        if truncated > 0 {
-            let plural = O::PLURAL;
-            self.note(format!(
-                "{truncated} {plural} objects are truncated, and contain only 1,000 addresses each"
-            ));
-        }
         self.report_healthy();
     }
 
@@ -267,22 +272,47 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
+    /// Handles the outcome of a request of the watch. Returns how the watch ends, if it does.
+    fn handle_outcome_of_watcher(&mut self, answer: RequestOutcome) -> Option<WatchEnd> {
+        if answer.is_watch && answer.status == Some(StatusCode::OK) && self.no_watch.take().is_some() {
+            self.report_healthy();
+        }
+        self.handle_outcome(answer);
+        let interrupted = || WatchEnd::NoWatch(ApiError::failed(Verb::Watch, "each watch ends immediately"));
+        self.retry.are_watches_interrupted().then(interrupted)
+    }
+
     fn handle_outcome(&mut self, answer: RequestOutcome) {
         self.reporter.count("requests");
         self.reporter.count(if answer.is_watch { "watches" } else { "lists" });
         self.retry.handle_outcome(answer, Instant::now());
     }
 
-    /// Whether the list of an alternative kind is empty while the preferred kind is forbidden. Then an empty list does
-    /// not prove that there are no pods: the selector may match only the preferred kind.
+    /// Whether a list of Endpoints cannot replace the refused slices. Adds the cause to the reason of the refusal.
+    ///
+    /// While slices are forbidden, an empty list does not prove that there are no pods: the selector may match only
+    /// slices. Addresses of the other IP family would rename all nodes.
     fn is_inconclusive<O: Object>(&mut self, objects: &[O]) -> bool {
-        let Some(Health::Denied(reason)) = self.refused.as_mut().filter(|_| objects.is_empty()) else {
-            return false;
+        let cause = match self.missing_family(objects) {
+            Some(IpFamily::Ipv4) => "the endpoints have no IPv4 addresses",
+            Some(IpFamily::Ipv6) => "the endpoints have no IPv6 addresses",
+            None if objects.is_empty() && matches!(self.refused, Some(Health::Denied(_))) => {
+                "no endpoints match"
+            }
+            None => return false,
         };
-        *reason = reason
-            .clone()
-            .map_message(|message| format!("no {} match, and cluster-host {message}", O::PLURAL));
+        let (subject, reason) = match &mut self.refused {
+            Some(Health::Denied(reason)) => ("cluster-host ", reason),
+            Some(Health::Degraded(reason)) => ("", reason),
+            _ => return false,
+        };
+        *reason = reason.clone().map_message(|message| format!("{cause}, and {subject}{message}"));
         true
+    }
+
+    /// Returns the IP family of the node names if Endpoints lack it. They have only the primary family of their Service.
+    fn missing_family<O: Object>(&self, objects: &[O]) -> Option<IpFamily> {
+        (O::KIND == ObjectKind::Endpoints).then(|| self.reporter.missing_family(&self.scope(), objects))?
     }
 
     /// Whether a refusal should be checked again, because the same request was permitted before.
@@ -349,12 +379,11 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     fn report_healthy(&mut self) {
         self.retry.recover();
-        self.reporter.handle_health(self.id, Health::Healthy(self.note.clone()));
-    }
-
-    /// Sets the note, unless there is one: later notes are consequences of the first.
-    fn note(&mut self, note: impl Into<Reason>) {
-        self.note.get_or_insert_with(|| note.into());
+        let count = self.truncated;
+        let truncated =
+            (count > 0).then(|| format!("{count} Endpoints are truncated, so missing pods stay").into());
+        let notes = [self.fallback.clone(), self.no_watch.clone(), truncated];
+        self.reporter.handle_health(self.id, Health::Healthy(Reason::join(notes.into_iter().flatten())));
     }
 
     async fn wait_before_retry(&mut self) {

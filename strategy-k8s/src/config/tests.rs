@@ -19,7 +19,7 @@ fn has_the_defaults_of_libcluster() {
     assert_eq!(config.kubernetes_service_account_path.to_str(), Some(SERVICE_ACCOUNT));
     assert_eq!(
         (config.include(), config.terminating, config.prefer),
-        (Include::Ready, Terminating::Leaving, IpFamily::Ipv4)
+        (Include::Ready, Terminating::Leaving, None)
     );
     assert_eq!(config.domain(None), "cluster.local");
     assert!(!config.poll && !config.kubernetes_use_cached_resources && !config.insecure_skip_tls_verify);

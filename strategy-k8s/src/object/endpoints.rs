@@ -53,7 +53,7 @@ impl Object for Endpoints {
     const PAGE: u32 = 10;
 
     /// An address with several ports can be in several subsets. It is ready if it is ready in any of them.
-    fn into_endpoints(self, _prefer: IpFamily) -> Vec<Endpoint> {
+    fn into_endpoints(self, _prefer: Option<IpFamily>) -> Vec<Endpoint> {
         let namespace: Arc<str> = self.metadata.object.namespace.unwrap_or_default().into();
         let endpoints_of = |(addresses, is_ready): (Option<Vec<Address>>, bool)| {
             let addresses = addresses.into_iter().flatten();

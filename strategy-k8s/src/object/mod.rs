@@ -45,8 +45,9 @@ pub(crate) trait Object:
     /// Number of objects per page of a list. A page is in memory as JSON and as objects at the same time.
     const PAGE: u32;
 
-    /// Returns the endpoints. For a pod with both IP families, this is the address of the preferred family.
-    fn into_endpoints(self, prefer: IpFamily) -> Vec<Endpoint>;
+    /// Returns the endpoints. For a pod with both IP families, this is the address of the preferred family, by default
+    /// its primary address.
+    fn into_endpoints(self, prefer: Option<IpFamily>) -> Vec<Endpoint>;
 
     /// Returns the Service of the object and the IP family of its addresses, if all have the same.
     fn service(&self) -> Option<(&str, IpFamily)> {

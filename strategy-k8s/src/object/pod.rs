@@ -65,17 +65,18 @@ impl Object for Pod {
     /// Page size of other clients.
     const PAGE: u32 = 500;
 
-    fn into_endpoints(self, prefer: IpFamily) -> Vec<Endpoint> {
+    fn into_endpoints(self, prefer: Option<IpFamily>) -> Vec<Endpoint> {
         let address = self.address(prefer).map(str::to_owned);
         address.map(|address| self.into_endpoint(address)).into_iter().collect()
     }
 }
 
 impl Pod {
-    fn address(&self, prefer: IpFamily) -> Option<&str> {
+    fn address(&self, prefer: Option<IpFamily>) -> Option<&str> {
         let mut addresses =
             self.status.pod_ips.iter().filter_map(|ip| ip.ip.as_deref()).filter(|ip| !ip.is_empty());
-        let preferred = addresses.clone().find(|address| IpFamily::of(address) == Some(prefer));
+        let preferred =
+            prefer.and_then(|_| addresses.clone().find(|address| IpFamily::of(address) == prefer));
         let main = self.status.pod_ip.as_deref().filter(|ip| !ip.is_empty());
         preferred.or(main).or_else(|| addresses.next())
     }

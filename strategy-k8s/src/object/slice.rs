@@ -65,7 +65,7 @@ impl Object for EndpointSlice {
     /// Each object has up to 100 endpoints by default.
     const PAGE: u32 = 20;
 
-    fn into_endpoints(self, _prefer: IpFamily) -> Vec<Endpoint> {
+    fn into_endpoints(self, _prefer: Option<IpFamily>) -> Vec<Endpoint> {
         let namespace: Arc<str> = self.metadata.object.namespace.unwrap_or_default().into();
         self.endpoints
             .into_iter()

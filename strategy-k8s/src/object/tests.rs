@@ -18,7 +18,8 @@ fn table<O: Object>(objects: &[O], prefer: IpFamily) -> String {
     let mut lines = String::new();
     for object in objects {
         writeln!(lines, "{} {:?}", object.key().name, object.service()).unwrap();
-        for Endpoint { address, condition, hostname, pod, zone, .. } in object.clone().into_endpoints(prefer)
+        for Endpoint { address, condition, hostname, pod, zone, .. } in
+            object.clone().into_endpoints(Some(prefer))
         {
             let flags = condition.map_or_else(
                 || "end".to_owned(),
@@ -168,10 +169,10 @@ fn merges_an_address_of_several_subsets() {
 fn objects_without_content_have_no_endpoints() {
     for text in ["{}", r#"{"metadata":{},"endpoints":null,"addressType":"","ports":null}"#] {
         let object: EndpointSlice = serde_json::from_str(text).unwrap();
-        assert!(object.clone().into_endpoints(IpFamily::Ipv4).is_empty() && object.service().is_none());
+        assert!(object.clone().into_endpoints(None).is_empty() && object.service().is_none());
     }
     let pod: Pod = serde_json::from_str(r#"{"metadata":{},"spec":{"containers":null},"status":{}}"#).unwrap();
-    assert!(pod.into_endpoints(IpFamily::Ipv4).is_empty());
+    assert!(pod.into_endpoints(None).is_empty());
     let named: Endpoints = serde_json::from_str(r#"{"metadata":{"name":"nosub"},"subsets":null}"#).unwrap();
-    assert!(named.into_endpoints(IpFamily::Ipv4).is_empty());
+    assert!(named.into_endpoints(None).is_empty());
 }

@@ -253,6 +253,30 @@ fn a_dual_stack_pod_is_one_node() {
     }
 }
 
+/// libcluster 3.5.0 uses the primary address, and the local node is named after its own.
+#[test]
+fn uses_the_primary_family_by_default() {
+    let status = json!({ "podIP": "fd00::2", "podIPs": [{ "ip": "fd00::2" }, { "ip": "10.0.0.2" }] });
+    let pod: Pod = serde_json::from_value(json!({ "status": status })).unwrap();
+    let mut of_pods = table(json!({}));
+    of_pods.handle_object(pod);
+    assert_eq!(names(&of_pods), ["myapp@fd00::2"]);
+
+    let named = |name: &str| OwnPod { node: Some(name.parse().unwrap()), ..OwnPod::default() };
+    for (own, family, expected) in [
+        (named("myapp@fd00::1"), None, "myapp@fd00::2"),
+        (named("myapp@host"), Some(IpFamily::Ipv6), "myapp@fd00::2"),
+        (named("myapp@10.0.0.1"), Some(IpFamily::Ipv6), "myapp@10.0.0.2"),
+    ] {
+        let environment = PodEnvironment { family, ..PodEnvironment::default() };
+        let mut table = PodTable::new(Policy::new(&config(json!({})), &environment, own));
+        for (family, address) in [("IPv4", "10.0.0.2"), ("IPv6", "fd00::2")] {
+            table.handle_object(slice(family, "svc", family, &json!([endpoint(address, "a", false)])));
+        }
+        assert_eq!(names(&table), [expected]);
+    }
+}
+
 /// A pod that is missing from a truncated object may still exist.
 #[test]
 fn keeps_pods_that_are_missing_from_truncated_endpoints() {

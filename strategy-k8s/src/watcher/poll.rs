@@ -1,5 +1,7 @@
 //! Polling: lists the objects at an interval, if the config requires it or watching is not possible.
 
+use std::time::Duration;
+
 use kube::{
     api::{ListParams, VersionMatch},
     runtime::watcher::ListSemantic,
@@ -7,7 +9,9 @@ use kube::{
 use tokio::time::{Instant, sleep, timeout};
 use tracing::instrument::WithSubscriber as _;
 
-use super::{LIST_TIMEOUT, NamespaceWatcher, OBJECTS_MAX, PREFERRED_RETRY_INTERVAL, rbac_resource, silent};
+use super::{
+    LIST_TIMEOUT, NamespaceWatcher, OBJECTS_MAX, PERMISSION_RETRY_INTERVAL, rbac_resource, silent, until,
+};
 use crate::{
     error::{ApiError, ErrorKind, Verb},
     object::Object,
@@ -15,16 +19,29 @@ use crate::{
     reporter::ReportSink,
 };
 
+/// Time between two attempts to watch if a proxy interrupts watches.
+const INTERRUPTED_RETRY_INTERVAL: Duration = Duration::from_secs(300);
+
 impl<H: ReportSink> NamespaceWatcher<H> {
-    /// Polls until the objects are refused, or until it is time to try a watch again.
+    /// Polls until the objects are refused, or until it is time to try a watch or the preferred kind of object again.
     pub(super) async fn poll<O: Object>(&mut self, no_watch: Option<ApiError>) -> Option<ApiError> {
         if let Some(error) = &no_watch {
             let why = reason::polling(error, rbac_resource::<O>(), self.namespace.as_deref());
             let interval = self.query.polling_interval;
-            self.note(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
+            // During a fallback, the Role that its note suggests also permits watches.
+            if self.fallback.is_none() {
+                self.no_watch =
+                    Some(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
+            }
             self.retry.give_up_watching();
         }
-        let begin = Instant::now();
+        let retry_after = match &no_watch {
+            _ if self.fallback.is_some() => Some(PERMISSION_RETRY_INTERVAL),
+            Some(error) if error.kind == ErrorKind::Forbidden => Some(PERMISSION_RETRY_INTERVAL),
+            Some(_) => Some(INTERRUPTED_RETRY_INTERVAL),
+            None => None,
+        };
+        let again_at = retry_after.map(|wait| Instant::now() + wait);
         loop {
             let late = |_elapsed| {
                 Err(ApiError::failed(Verb::List, format!("no complete list within {LIST_TIMEOUT:?}")))
@@ -42,10 +59,13 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     let was_failing = self.retry.is_failing();
                     self.handle_list(objects);
                     // After a problem was fixed, the watch may work again too.
-                    if no_watch.is_some() && (was_failing || begin.elapsed() >= PREFERRED_RETRY_INTERVAL) {
+                    if no_watch.is_some() && was_failing {
                         return None;
                     }
-                    sleep(self.query.polling_interval.mul_f64(0.9 + 0.2 * fastrand::f64())).await;
+                    tokio::select! {
+                        () = sleep(self.query.polling_interval.mul_f64(0.9 + 0.2 * fastrand::f64())) => {}
+                        () = until(again_at) => return None,
+                    }
                 }
                 Err(error) if self.should_recheck_refusal::<O>(&error) => self.wait_before_retry().await,
                 Err(error) if matches!(error.kind, ErrorKind::Forbidden | ErrorKind::NotFound) => {

@@ -52,7 +52,7 @@ impl RetryState {
         self.healthy_at
     }
 
-    /// Whether a watch was ever permitted.
+    /// Whether a watch was permitted since the last polling.
     pub(crate) fn has_watched(&self) -> bool {
         self.last_watch.is_some()
     }
@@ -101,6 +101,7 @@ impl RetryState {
 
     /// Resets the state of watches before polling.
     pub(crate) fn give_up_watching(&mut self) {
+        self.last_watch = None;
         self.short_watches = 0;
         self.healthy_at = None;
     }

@@ -258,7 +258,7 @@ fn uses_endpoints_while_slices_are_forbidden() {
             }
             server.forget_requests();
             sleep(Duration::from_secs(610)).await;
-            assert_eq!(server.count(|request| request.is_list()), 4, "one of each kind, every five minutes");
+            assert_eq!(server.count(|request| request.is_list()), 48, "one of each kind, every 25 s");
             assert_eq!(recorder.removed(), [""; 0]);
 
             server.allow(Resource::EndpointSlice, Verb::List);
@@ -269,6 +269,74 @@ fn uses_endpoints_while_slices_are_forbidden() {
                 .await;
         });
     }
+}
+
+/// With Kubernetes 1.34.3, the note still claimed that slices can be listed. The Role of libcluster may lack `watch`.
+#[test]
+fn the_note_follows_each_change_of_the_role() {
+    for (poll, may_watch) in [(false, true), (false, false), (true, true)] {
+        simulate(async || {
+            let server = server(&["10.0.0.1"]);
+            server.apply(pods(&["10.0.0.1"]).to_endpoints());
+            if !may_watch {
+                server.deny(Resource::Endpoints, Verb::Watch);
+            }
+            let recorder = follow(&server.service(), &config(json!({ "poll": poll })), None);
+            recorder.until_nodes(&[A]).await;
+            sleep(Duration::from_secs(10)).await;
+            server.deny(Resource::EndpointSlice, Verb::List);
+            server.deny(Resource::EndpointSlice, Verb::Watch);
+            server.end_watches();
+            recorder.until("a note", |recorder| !recorder.reason().is_empty()).await;
+            assert!(recorder.reason().starts_with("may not list endpointslices"), "{}", recorder.history());
+            server.allow(Resource::EndpointSlice, Verb::List);
+            server.allow(Resource::EndpointSlice, Verb::Watch);
+            let elapsed =
+                recorder.until("no note", |recorder| recorder.health() == Health::Healthy(None)).await;
+            assert!(elapsed <= Duration::from_secs(30), "{elapsed:?}");
+            assert!(!recorder.history().contains("may list"), "{}", recorder.history());
+        });
+    }
+}
+
+/// The Endpoints of a dual-stack Service have only its primary family, here IPv6.
+#[test]
+fn endpoints_of_the_other_family_rename_no_node() {
+    simulate(async || {
+        let server = server(&["10.0.0.1"]);
+        server.apply(pods(&[]).to_endpoints());
+        server.deny(Resource::EndpointSlice, Verb::List);
+        let configured = follow(&server.service(), &config(json!({ "prefer": "ipv4" })), None);
+        configured.until("the watch", |_| server.watches() == 1).await;
+        server.allow(Resource::EndpointSlice, Verb::List);
+        let running = follow(&server.service(), &config(json!({ "poll": true })), None);
+        running.until_nodes(&[A]).await;
+        server.deny(Resource::EndpointSlice, Verb::List);
+        server.apply(pods(&["fd00::1"]).to_endpoints());
+        for recorder in [&configured, &running] {
+            recorder.until("the denial", |recorder| matches!(recorder.health(), Health::Denied(_))).await;
+            assert!(
+                recorder.reason().starts_with("the endpoints have no IPv4 addresses"),
+                "{}",
+                recorder.reason()
+            );
+            assert!(!recorder.history().contains("fd00"), "{}", recorder.history());
+        }
+        assert_eq!(running.removed(), [""; 0]);
+    });
+}
+
+#[test]
+fn the_note_shows_truncated_endpoints() {
+    simulate(async || {
+        let server = ApiServer::new();
+        server.without_slices();
+        let mut object = serde_json::Value::from(pods(&["10.0.0.1"]).to_endpoints());
+        object["metadata"]["annotations"] = json!({ "endpoints.kubernetes.io/over-capacity": "truncated" });
+        server.apply(object);
+        let recorder = begin(&server).await;
+        assert!(recorder.reason().contains("1 Endpoints are truncated"), "{}", recorder.reason());
+    });
 }
 
 /// A label that only slices have matches no Endpoints. While slices are forbidden, this does not prove that there are
@@ -311,7 +379,6 @@ fn uses_endpoints_if_the_server_has_no_slices() {
     });
 }
 
-/// It tries to watch again every five minutes.
 #[test]
 fn polls_while_watching_is_forbidden() {
     simulate(async || {
@@ -327,11 +394,12 @@ fn polls_while_watching_is_forbidden() {
         assert!(known <= Duration::from_secs(6), "{known:?}");
         server.forget_requests();
         sleep(Duration::from_secs(60)).await;
+        assert_eq!(recorder.history().matches("Healthy").count(), 2, "attempts to watch change no status");
         let requests = server.requests().len();
-        assert!((10..=14).contains(&requests), "{requests} requests in a minute");
+        assert!((10..=19).contains(&requests), "{requests} requests in a minute");
         server.allow(Resource::EndpointSlice, Verb::Watch);
         let watched = recorder.until("the watch", |_| server.watches() == 1).await;
-        assert!(watched <= Duration::from_secs(310), "{watched:?}");
+        assert!(watched <= Duration::from_secs(30), "{watched:?}");
         recorder.until("the end of the note", |recorder| recorder.health() == Health::Healthy(None)).await;
     });
 }

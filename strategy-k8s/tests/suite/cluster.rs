@@ -108,6 +108,10 @@ impl Cluster {
         self.patch_pod_status(pod["metadata"]["name"].as_str().unwrap(), &status);
     }
 
+    pub(crate) fn pods(&self) -> Vec<Value> {
+        self.rest.get(&format!("/api/v1/namespaces/{NAMESPACE}/pods"))["items"].as_array().unwrap().clone()
+    }
+
     pub(crate) fn patch_pod_status(&self, name: &str, status: &Value) {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}/status");
         self.rest.patch(&path, &json!({ "status": status }));

@@ -6,11 +6,12 @@
 //!     └───────► TestTopology (the strategy in a test host) ─────────────────►
 //! ```
 //!
-//! Each scenario is a test `fake::NAME` and a test `real::NAME`.
+//! Each scenario is a test `fake::NAME` and a test `real::NAME`. `controllers` adds the controller manager and CoreDNS.
 #![cfg(test)]
 
 mod certificates;
 mod cluster;
+mod controllers;
 mod fake;
 mod real;
 mod rest;

@@ -10,7 +10,6 @@ use std::{
     fs,
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
-    process::Command,
     time::Duration,
 };
 
@@ -50,10 +49,7 @@ impl Real {
             ports: Ports { etcd_client: free_port(), etcd_peer: free_port(), api_server: free_port() },
         };
         fs::write(&layout.tokens, command::tokens(&USERS)).unwrap();
-        let help = Command::new("etcd").arg("--help").output().unwrap();
-        let help = [help.stdout, help.stderr].concat();
-        let may_skip_fsync = String::from_utf8_lossy(&help).contains("unsafe-no-fsync");
-        let etcd = Process::start("etcd", "etcd".as_ref(), &layout.etcd(may_skip_fsync), directory.path());
+        let etcd = Process::start("etcd", &layout.etcd(), directory.path());
         let api_server = run(&layout);
         Self { layout, api_server: RefCell::new(api_server), _etcd: etcd, _directory: directory }
     }
@@ -101,7 +97,7 @@ impl Server for Real {
 }
 
 fn run(layout: &Layout) -> Process {
-    Process::start("kube-apiserver", "kube-apiserver".as_ref(), &layout.api_server(), &layout.directory)
+    Process::start("kube-apiserver", &layout.api_server(), &layout.directory)
 }
 
 /// Sends JSON over plain HTTP, and returns the JSON of the response.

@@ -52,6 +52,10 @@ impl Rest {
         }
     }
 
+    pub(crate) fn get(&self, path: &str) -> Value {
+        self.send(Method::GET, path, &Value::Null).unwrap_or_else(|err| panic!("GET {path}: {err}"))
+    }
+
     pub(crate) fn patch(&self, path: &str, patch: &Value) {
         self.expect(&Method::PATCH, path, patch);
     }

@@ -23,10 +23,10 @@ pub(crate) struct Ports {
 
 impl Layout {
     /// Returns the arguments of `etcd`. Its data need not survive a crash of the machine.
-    pub(crate) fn etcd(&self, may_skip_fsync: bool) -> Vec<String> {
+    pub(crate) fn etcd(&self) -> Vec<String> {
         let client = format!("http://127.0.0.1:{}", self.ports.etcd_client);
         let peer = format!("http://127.0.0.1:{}", self.ports.etcd_peer);
-        let mut arguments = vec![
+        vec![
             "--name=default".to_owned(),
             format!("--data-dir={}", self.directory.join("etcd").display()),
             format!("--listen-client-urls={client}"),
@@ -34,11 +34,8 @@ impl Layout {
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=default={peer}"),
-        ];
-        if may_skip_fsync {
-            arguments.push("--unsafe-no-fsync=true".to_owned());
-        }
-        arguments
+            "--unsafe-no-fsync=true".to_owned(),
+        ]
     }
 
     /// Returns the arguments of `kube-apiserver`.
@@ -61,7 +58,7 @@ impl Layout {
             format!("--service-account-signing-key-file={}", files.signing_key.display()),
             format!("--token-auth-file={}", self.tokens.display()),
             "--authorization-mode=RBAC".to_owned(),
-            "--service-cluster-ip-range=10.96.0.0/16".to_owned(),
+            "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112".to_owned(),
             // Without a controller, there are no service accounts for the pods.
             "--disable-admission-plugins=ServiceAccount".to_owned(),
         ]

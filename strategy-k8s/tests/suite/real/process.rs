@@ -21,8 +21,8 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts a program that logs to a file in this directory.
-    pub(crate) fn start(name: &str, program: &Path, arguments: &[String], directory: &Path) -> Self {
-        let log = directory.join(format!("{name}.log"));
+    pub(crate) fn start(program: &str, arguments: &[String], directory: &Path) -> Self {
+        let log = directory.join(format!("{program}.log"));
         let file = File::options().create(true).append(true).open(&log).unwrap();
         let child = Command::new(program)
             .args(arguments)
@@ -31,12 +31,8 @@ impl Process {
             .stdout(file.try_clone().unwrap())
             .stderr(file)
             .spawn()
-            .unwrap_or_else(|err| panic!("cannot start {}: {err}", program.display()));
+            .unwrap_or_else(|err| panic!("cannot start {program}: {err}; run `make test-real`"));
         Self { child, log }
-    }
-
-    pub(crate) fn id(&self) -> u32 {
-        self.child.id()
     }
 
     /// Kills the process, and waits for its end. Does nothing if it has already ended.
