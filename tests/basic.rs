@@ -136,6 +136,29 @@ fn http_reads_nodes_from_a_server() {
     host.wait_health("t", "running", &[]);
 }
 
+/// The list is shortened from `/v1/service` of Nomad 1.11.3, for three instances on one host.
+#[test]
+fn nodes_with_one_name_are_shown_as_a_conflict() {
+    let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
+    let path = directory.path().join("nodes");
+    let list = |ports: &[u16]| {
+        let items: Vec<_> = ports.iter().map(|port| json!({ "Address": "10.0.0.1", "Port": port })).collect();
+        write_file(&path, &json!(items).to_string());
+    };
+    list(&[20_001, 20_002, 20_003]);
+    let config = format!("path = {path:?}\nname_template = \"app@{{Address}}\"");
+    let conflict = format!("3 nodes use the name {A}");
+    let plugin_directory = plugins.path().to_str().unwrap();
+    let discovered = cluster_host(&["discover", "file", "--plugins", plugin_directory, "--config", &config]);
+    assert!(outcome(&discovered).1.contains(&format!("degraded: {conflict}")), "{discovered:?}");
+
+    let host = start(&plugins, "file", &config, "\"none\"");
+    host.wait_health("t", "degraded", &[&conflict, "give each node its own name"]);
+    host.wait_up(&[A]);
+    list(&[20_001]);
+    host.wait_health("t", "running", &[]);
+}
+
 /// `check` refuses a password in a URL, and does not print it.
 #[test]
 fn check_refuses_a_password_in_a_url() {

@@ -94,6 +94,14 @@ pub struct NodeRef<'a> {
     pub(crate) entries: &'a [u8],
 }
 
+/// Preference among nodes with one name. The first variant is preferred.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    Ready,
+    NotReady,
+    Leaving,
+}
+
 impl Node {
     /// Creates a node without addresses and attributes.
     #[must_use]
@@ -290,6 +298,15 @@ impl<'a> NodeRef<'a> {
         let (record, rest) = rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
         let (name, entries) = split_text(record)?;
         Some((Self { name, entries }, rest))
+    }
+
+    pub(crate) fn rank(&self) -> Rank {
+        let ranks = Entries::of(self.entries).flatten().map(|(key, _)| match str::from_utf8(key) {
+            Ok(LEAVING) => Rank::Leaving,
+            Ok(NOT_READY) => Rank::NotReady,
+            _ => Rank::Ready,
+        });
+        ranks.max().unwrap_or(Rank::Ready)
     }
 
     /// Whether this record has the same bytes as `node`.

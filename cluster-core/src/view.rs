@@ -1,8 +1,11 @@
 //! Reports of a strategy: a complete or partial list of nodes (`Reset`), or single changes (`Apply`).
 
-use std::{cmp::Ordering, sync::Arc, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
-use crate::node::{Node, NodeError, NodeRef};
+use crate::{
+    name::NodeName,
+    node::{Node, NodeError, NodeRef, Rank},
+};
 
 /// Whether a list contains all nodes of the topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +110,8 @@ pub enum Report {
 
 /// List of encoded nodes, sorted by name, with each name once. [`Node`](crate::Node) describes the encoding.
 ///
-/// Two lists are equal if they contain the same nodes.
+/// Of several nodes with one name, the list has the last one that is ready and not leaving, if there is such a node.
+/// See [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
 ///
 /// ```
 /// use cluster_core::{Node, NodeList};
@@ -120,11 +124,13 @@ pub enum Report {
 /// ```
 #[derive(Clone, Default)]
 pub struct NodeList {
+    /// All records, also those of repeated names, so that the receiver of the bytes finds the same conflicts.
     bytes: Vec<u8>,
     /// Offset of each record, sorted by name.
     index: Vec<u32>,
     /// Whether the records are sorted by name in `bytes` too. Then each record begins where the previous one ends.
     in_order: bool,
+    conflicts: BTreeMap<NodeName, usize>,
 }
 
 /// Differences between a list and the previous one, sorted by name.
@@ -210,10 +216,10 @@ impl NodeList {
         Ok(Self::indexed(bytes, index, sorted))
     }
 
-    /// Creates a list from records and their offsets. Unless they are `in_order`, it sorts them, and keeps the last
+    /// Creates a list from records and their offsets. Unless they are `in_order`, it sorts them, and keeps one
     /// record of each name.
     fn indexed(bytes: Vec<u8>, mut index: Vec<u32>, in_order: bool) -> Self {
-        let mut list = Self { bytes, index: Vec::new(), in_order };
+        let mut list = Self { bytes, in_order, ..Self::default() };
         if !in_order {
             list.sort(&mut index);
         }
@@ -225,7 +231,7 @@ impl NodeList {
     ///
     /// The names in a list often have a common prefix. The eight bytes after this prefix are stored next to each
     /// offset, so most comparisons do not read the names.
-    fn sort(&self, index: &mut Vec<u32>) {
+    fn sort(&mut self, index: &mut Vec<u32>) {
         let first = index.first().map_or(&[][..], |offset| self.at(*offset).name);
         let alike = |a: &[u8], b: &[u8]| a.iter().zip(b).take_while(|(a, b)| a == b).count();
         let common = index.iter().fold(first.len(), |common, offset| {
@@ -242,9 +248,26 @@ impl NodeList {
         keyed.sort_by(|(key_a, a), (key_b, b)| {
             key_a.cmp(key_b).then_with(|| self.at(*a).name.cmp(self.at(*b).name)).then(b.cmp(a))
         });
-        keyed.dedup_by(|(key_a, a), (key_b, b)| key_a == key_b && self.at(*a).name == self.at(*b).name);
+        let mut conflicts = BTreeMap::new();
         index.clear();
-        index.extend(keyed.iter().map(|(_, offset)| *offset));
+        for same in
+            keyed.chunk_by(|(key_a, a), (key_b, b)| key_a == key_b && self.at(*a).name == self.at(*b).name)
+        {
+            if let [(_, offset)] = same {
+                index.push(*offset);
+                continue;
+            }
+            let offsets = same.iter().map(|(_, offset)| *offset);
+            index.extend(offsets.clone().min_by_key(|offset| self.at(*offset).rank()));
+            let mut active =
+                offsets.map(|offset| self.at(offset)).filter(|record| record.rank() == Rank::Ready);
+            if let (Some(Ok(name)), others @ 1..) =
+                (active.next().map(|record| record.to_name()), active.count())
+            {
+                conflicts.insert(name, others + 1);
+            }
+        }
+        self.conflicts = conflicts;
     }
 
     fn at(&self, offset: u32) -> NodeRef<'_> {
@@ -332,6 +355,22 @@ impl NodeList {
         self.index.is_empty()
     }
 
+    /// Returns the names that several nodes use, with the number of these nodes. A node that is leaving or not ready
+    /// does not count, because its successor may already have its name.
+    ///
+    /// ```
+    /// use cluster_core::{Node, NodeList};
+    ///
+    /// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
+    /// let list: NodeList = [a.clone(), a, b.clone(), b.with_leaving()].into_iter().collect();
+    /// assert_eq!((list.len(), list.conflicts()), (2, &[("a@h".parse()?, 2)].into()));
+    /// # Ok::<(), cluster_core::NameError>(())
+    /// ```
+    #[must_use]
+    pub fn conflicts(&self) -> &BTreeMap<NodeName, usize> {
+        &self.conflicts
+    }
+
     /// Returns the encoded nodes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
@@ -355,19 +394,18 @@ impl std::fmt::Debug for NodeList {
 }
 
 impl FromIterator<Node> for NodeList {
-    /// Sorts the nodes, and keeps the last one of each name. A node that exceeds a limit stays in the list, so that the
+    /// Sorts the nodes, and keeps one of each name. A node that exceeds a limit stays in the list, so that the
     /// receiver rejects the report instead of removing the node.
     fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
-        nodes.reverse();
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
-        nodes.dedup_by(|earlier, kept| earlier.name() == kept.name());
+        let in_order = nodes.is_sorted_by(|a, b| a.name() != b.name());
         let (mut bytes, mut index) = (Vec::new(), Vec::new());
         for node in nodes {
             index.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
             node.encode(&mut bytes);
         }
-        Self::indexed(bytes, index, true)
+        Self::indexed(bytes, index, in_order)
     }
 }
 

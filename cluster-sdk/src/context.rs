@@ -149,6 +149,9 @@ impl Context {
     /// If a lookup fails, do not report an empty view, because it removes all members. Call
     /// [`Context::degraded`], or return an error from `run`.
     ///
+    /// List each node once. If several ready nodes have one name, the last one is the member, and the daemon shows the
+    /// topology as degraded.
+    ///
     /// # Errors
     /// [`ReportError`]. The earlier reports stay valid, and the daemon shows the reason at the topology.
     pub fn report(&self, view: View) -> Result<(), ReportError> {

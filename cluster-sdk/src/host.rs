@@ -3,6 +3,7 @@
 
 mod callbacks;
 mod calls;
+mod conflicts;
 mod decoder;
 mod error;
 mod events;

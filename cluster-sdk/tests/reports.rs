@@ -182,3 +182,32 @@ unsafe impl GlobalAlloc for Counting {
         unsafe { System.realloc(at, layout, size) }
     }
 }
+
+/// The daemon adds a conflict to each status of the strategy, until a report of the same part ends the conflict.
+#[test]
+fn nodes_with_one_name_degrade_the_topology() {
+    let (host, ctx) = start(u32::MAX);
+    let nodes = |names: &str| names.split(' ').map(|name| Node::try_new(name).unwrap()).collect::<Vec<_>>();
+    let status = || {
+        let status = host.status().unwrap();
+        format!("{}: {}", status.health, status.reason.as_ref().map_or("", |reason| reason.message()))
+    };
+    ctx.report(View::complete(nodes("a@h b@h a@h a@h")).of_part("east")).unwrap();
+    assert_eq!(status(), "degraded: 3 nodes use the name a@h");
+    ctx.report(View::complete(nodes("b@h")).of_part("west")).unwrap();
+    assert_eq!(status(), "degraded: 3 nodes use the name a@h");
+    ctx.report(View::complete(nodes("a@h")).of_part("east")).unwrap();
+    assert_eq!(status(), "running: ");
+
+    ctx.report(View::partial(nodes("a@h a@h")).of_part("east")).unwrap();
+    ctx.healthy();
+    assert_eq!(status(), "degraded: 2 nodes use the name a@h");
+    ctx.denied("the token has expired");
+    assert_eq!(status(), "denied: the token has expired; 2 nodes use the name a@h");
+    let removals = nodes("a@h").into_iter().collect();
+    ctx.apply(Changes { part: Some("east".into()), removals, ..Changes::default() }).unwrap();
+    assert_eq!(status(), "denied: the token has expired");
+
+    ctx.report(View::complete(nodes("a@h b@h c@h d@h e@h a@h b@h c@h d@h e@h")).of_part("east")).unwrap();
+    assert!(status().ends_with("; 2 nodes use the name c@h; and 2 more"), "{}", status());
+}

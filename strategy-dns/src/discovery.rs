@@ -58,6 +58,9 @@ impl Discovery {
             nodes.extend(found);
             self.reasons.extend(wrong.into_iter().map(Reason::from));
         }
+        // Several records can lead to one node: a pod has an SRV record for each of its ports.
+        nodes.sort_by(|a, b| a.name().cmp(b.name()));
+        nodes.dedup_by(|a, b| a.name() == b.name());
         let view = if lookup.has_failed() || lookup.is_partial {
             View::partial(nodes)
         } else {

@@ -68,6 +68,8 @@ pub(crate) struct NodeChanges {
     pub(crate) left: Vec<NodeName>,
     /// Names of nodes that no object contains any more, for example after the deletion of their Service.
     pub(crate) missing: Vec<NodeName>,
+    /// Whether several ready pods have or had one of the affected names. Only a complete view can show this.
+    pub(crate) has_conflict: bool,
 }
 
 impl Scope {
@@ -183,7 +185,8 @@ impl PodTable {
             }
         };
         let names = self.names.values().filter(|pods| pods.iter().any(is_in_scope));
-        let nodes = names.filter_map(|pods| self.node_of(pods)).cloned();
+        // The daemon shows the conflict if a name is repeated, and uses the last node.
+        let nodes = names.flat_map(|pods| self.rivals(pods).chain(self.node_of(pods))).cloned();
         let is_truncated = self.objects.iter().any(|(key, entry)| entry.is_truncated && scope.has(key));
         if is_truncated { View::partial(nodes) } else { View::complete(nodes) }
     }
@@ -296,10 +299,12 @@ impl PodTable {
         }
         let before: BTreeMap<NodeName, Option<Node>> =
             names.into_iter().map(|name| (name.clone(), self.node(name).cloned())).collect();
+        let had_conflict = before.keys().any(|name| self.has_conflict(name));
         for (pod, state) in changed_pods {
             self.replace(&pod, state);
         }
-        let mut update = NodeChanges::default();
+        let has_conflict = had_conflict || before.keys().any(|name| self.has_conflict(name));
+        let mut update = NodeChanges { has_conflict, ..NodeChanges::default() };
         for (name, before) in before {
             match self.node(&name) {
                 after if after == before.as_ref() => {}
@@ -358,16 +363,29 @@ impl PodTable {
         self.node_of(self.names.get(name)?)
     }
 
+    fn has_conflict(&self, name: &NodeName) -> bool {
+        self.names.get(name).is_some_and(|pods| self.rivals(pods).next().is_some())
+    }
+
+    /// Returns the nodes of all ready pods of a name, except the first one. Pods with `hostNetwork` can share a name.
+    fn rivals<'a>(&'a self, pods: &'a [PodKey]) -> impl Iterator<Item = &'a Node> {
+        let shared = if pods.len() > 1 { pods } else { &[] };
+        self.nodes_of(shared).filter(|node| node.is_ready() && !node.is_leaving()).skip(1)
+    }
+
+    fn nodes_of<'a>(&'a self, pods: &[PodKey]) -> impl Iterator<Item = &'a Node> {
+        pods.iter().filter_map(|pod| match &self.pods.get(pod)?.state {
+            PodState::Node(node) => Some(node),
+            PodState::Excluded | PodState::Unlisted | PodState::NamingError(_) | PodState::OwnPod(_) => None,
+        })
+    }
+
     /// Returns the node of a name. If an address moves to a new pod, the old pod is leaving and the new pod is
     /// preferred. Otherwise the order is arbitrary, but does not depend on the order of the events.
     fn node_of(&self, pods: &[PodKey]) -> Option<&Node> {
-        let nodes = pods.iter().filter_map(|pod| match &self.pods.get(pod)?.state {
-            PodState::Node(node) => Some(node),
-            PodState::Excluded | PodState::Unlisted | PodState::NamingError(_) | PodState::OwnPod(_) => None,
-        });
         // Unlike `min_by_key`, this computes no rank if the name has only one pod.
         let rank = |node: &Node| (node.is_leaving(), !node.is_ready());
-        nodes.min_by(|a, b| (rank(a), a.entry_bytes()).cmp(&(rank(b), b.entry_bytes())))
+        self.nodes_of(pods).min_by(|a, b| (rank(a), a.entry_bytes()).cmp(&(rank(b), b.entry_bytes())))
     }
 
     /// Computes the state of a pod from all observations. The objects of different Services are updated one after

@@ -152,8 +152,12 @@ impl<H: ReportSink> Reporter<H> {
     /// complete view: the daemon then waits before it removes them, in case a Service was deleted by accident. After an
     /// empty view the next view is complete too, because it ends that wait.
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
-        let NodeChanges { changed, left, missing } = update;
-        if state.refused.is_some() || !missing.is_empty() || (was_empty && !changed.is_empty()) {
+        let NodeChanges { changed, left, missing, has_conflict } = update;
+        if state.refused.is_some()
+            || has_conflict
+            || !missing.is_empty()
+            || (was_empty && !changed.is_empty())
+        {
             self.report_left(state, left);
             return self.report_all(state);
         }

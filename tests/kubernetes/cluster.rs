@@ -206,3 +206,17 @@ fn reports_that_nothing_matches_the_selector() {
     host.wait_up(&[A, B]);
     wait_health(&host, "running", &[]);
 }
+
+/// Pods with `hostNetwork` have the address of their machine.
+#[test]
+fn two_ready_pods_with_one_name_are_shown_as_a_conflict() {
+    let site = Site::new();
+    let host = site.start_with(&[A, B], "");
+    site.await_watch();
+    let second = json!({ "kind": "Pod", "name": "second", "uid": "2" });
+    site.api.apply(service().endpoints([pod(A), pod(B), pod(B).field("targetRef", second.clone())]));
+    wait_health(&host, "degraded", &[&format!("2 nodes use the name {B}")]);
+    site.api.apply(service().endpoints([pod(A), pod(B), terminating(B).field("targetRef", second)]));
+    wait_health(&host, "running", &[]);
+    check_no_node_lost(&host);
+}

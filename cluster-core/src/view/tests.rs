@@ -32,6 +32,29 @@ fn lists_are_sorted_and_keep_the_last_node_of_each_name() {
     assert_eq!(collected, NodeList::parse(encoded([("a", "2"), ("b", "2"), ("c", "1")])).unwrap());
 }
 
+/// Consul 1.7.3 lists an instance that has crashed until it is deregistered, next to its successor.
+#[test]
+fn a_ready_node_is_preferred_and_only_ready_nodes_conflict() {
+    let given = [
+        node("a", "new"),
+        node("a", "crashed").with_not_ready(),
+        node("a", "old").with_leaving(),
+        node("b", "1"),
+        node("b", "1"),
+        node("b", "2"),
+        node("c", "starting").with_not_ready(),
+        node("c", "old").with_leaving(),
+    ];
+    let sent: NodeList = given.into_iter().collect();
+    for list in [NodeList::parse(sent.as_bytes().to_vec()).unwrap(), sent] {
+        assert_eq!(
+            contents(&list),
+            [node("a", "new"), node("b", "2"), node("c", "starting").with_not_ready()]
+        );
+        assert_eq!(list.conflicts(), &[("b@h".parse().unwrap(), 3)].into());
+    }
+}
+
 /// Otherwise, one large node would empty the list, and all members would be removed. The receiver rejects the list with
 /// an error.
 #[test]

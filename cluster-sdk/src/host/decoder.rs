@@ -1,7 +1,7 @@
 //! Validates the raw calls of an instance, and calls its [`HostCallbacks`].
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -15,7 +15,7 @@ use tracing::{Dispatch, dispatcher};
 
 use super::{
     Call, ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome,
-    RawHostCalls, ReasonBytes,
+    RawHostCalls, ReasonBytes, conflicts::Conflicts,
 };
 use crate::{
     LocalReport, ReportError,
@@ -60,6 +60,9 @@ pub struct CallDecoder {
     /// which would report log lines of the host as log lines of the plugin.
     dispatch: Dispatch,
     report: Mutex<Option<Draft>>,
+    /// Last status of the instance, and the conflicts that the callbacks receive with it. The lock is held during the
+    /// callback, so that changes arrive in order.
+    status: Mutex<(InstanceStatus, Conflicts)>,
     connections: Mutex<Option<(u64, Vec<u8>)>>,
     generation: AtomicU64,
     under_way: Mutex<HashSet<u64>>,
@@ -83,10 +86,12 @@ impl CallDecoder {
     /// Creates a decoder. Log lines go to the current default subscriber of `tracing`.
     #[must_use]
     pub fn new(callbacks: Arc<dyn HostCallbacks>) -> Self {
+        let status = InstanceStatus { health: Health::Starting, reason: None, counters: BTreeMap::new() };
         Self {
             callbacks,
             dispatch: dispatcher::get_default(Clone::clone),
             report: Mutex::new(None),
+            status: Mutex::new((status, Conflicts::default())),
             connections: Mutex::new(None),
             generation: AtomicU64::new(0),
             under_way: Mutex::default(),
@@ -168,7 +173,17 @@ impl CallDecoder {
         if self.has_exited() {
             return Code::STOPPING;
         }
+        let (status, conflicts) = &mut *lock(&self.status);
+        let after = conflicts.after(&report);
         let result = self.guarded(Err(ReportError::HostFailed), |callbacks| callbacks.report(report));
+        if result.is_ok() && after != *conflicts {
+            *conflicts = after;
+            if status.health == Health::Starting {
+                // A list with nodes ends the start.
+                status.health = Health::Running;
+            }
+            self.guarded((), |callbacks| callbacks.status(conflicts.add_to(status.clone())));
+        }
         result.map_or_else(ReportError::code, |()| Code::OK)
     }
 
@@ -180,8 +195,9 @@ impl CallDecoder {
             _ => Health::Degraded,
         };
         let counters = serde_json::from_slice(counters).unwrap_or_default();
-        let status = InstanceStatus { health, reason: reason.to_reason(), counters };
-        self.guarded((), |callbacks| callbacks.status(status));
+        let (status, conflicts) = &mut *lock(&self.status);
+        *status = InstanceStatus { health, reason: reason.to_reason(), counters };
+        self.guarded((), |callbacks| callbacks.status(conflicts.add_to(status.clone())));
     }
 
     fn completed(&self, op: u64, outcome: OutcomeCode, reason: ReasonBytes<'_>) {

@@ -20,6 +20,7 @@ fn finds_changes_of_pods() {
     let first = "shop@app-0.app.prod.svc.cluster.local";
     let second = "shop@app-1.app.prod.svc.cluster.local";
     let view = topology.wait_complete(&[first]);
+    assert!(view.nodes.conflicts().is_empty(), "the two records are ports of one pod");
     let node = view.nodes.iter().next().unwrap().to_node().unwrap();
     assert_eq!(node.addresses().collect::<Vec<_>>(), ["10.0.0.7"]);
     knot.change(ZONE, &[], &["app.prod.svc 60 SRV 0 50 4369 app-1.app.prod.svc.cluster.local."]);

@@ -1,6 +1,6 @@
 //! Strategy `epmd`: a fixed list of nodes.
 
-use std::future;
+use std::{collections::BTreeSet, future};
 
 use cluster_sdk::{
     ConfigError, Context, LocalNode, Node, NodeName, Result, Strategy, View, schemars::JsonSchema,
@@ -47,7 +47,8 @@ impl Strategy for Epmd {
     }
 
     async fn run(config: EpmdConfig, ctx: Context) -> Result<()> {
-        let nodes = config.hosts.iter().map(|host| Node::try_new(host));
+        // A name that is written twice is one node, as in libcluster.
+        let nodes = BTreeSet::from_iter(config.hosts).into_iter().map(|host| Node::try_new(&host));
         ctx.report(View::complete(nodes.collect::<Result<Vec<_>, _>>()?))?;
         // The list never changes. The connector handles the connections.
         future::pending().await

@@ -51,6 +51,7 @@ fn reports_the_list_once() {
         .unwrap();
     let Report::Reset(view) = host.next_report().unwrap() else { panic!("no list") };
     assert_eq!((view.completeness, view.nodes.len()), (Completeness::Complete, 2));
+    assert!(view.nodes.conflicts().is_empty());
     host.stop().unwrap();
     assert!(host.reports().is_empty());
 }
