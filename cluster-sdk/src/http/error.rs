@@ -1,6 +1,6 @@
 //! Errors of HTTP requests, with suggested fixes.
 
-use std::{error::Error, fmt, iter, time::Duration};
+use std::{error::Error, fmt, iter, path::Path, time::Duration};
 
 use cluster_core::Reason;
 use reqwest::{Method, StatusCode};
@@ -156,6 +156,13 @@ impl Failure {
 
     pub(super) fn with_help(self, help: impl Into<Box<str>>) -> Self {
         Self { reason: self.reason.with_help(help), ..self }
+    }
+
+    /// Names the Unix socket that cannot be reached, because the URL does not.
+    pub(super) fn on_socket(self, unix_socket: Option<&Path>) -> Self {
+        let Some(path) = unix_socket.filter(|_| self.kind == HttpErrorKind::Connect) else { return self };
+        Self::new(self.kind, self.reason.context(path.display()))
+            .with_help("check that the server runs, and the path and the permissions of unix_socket")
     }
 
     /// An error status, with the beginning of the body.

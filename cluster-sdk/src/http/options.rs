@@ -56,6 +56,8 @@ pub struct HttpOptions {
     pub client_cert: Option<PathBuf>,
     /// PEM file with the private key of `client_cert`.
     pub client_key: Option<PathBuf>,
+    /// Unix socket to connect to, instead of the host of the URL or a proxy. Default: TCP.
+    pub unix_socket: Option<PathBuf>,
 }
 
 impl Default for HttpOptions {
@@ -69,6 +71,7 @@ impl Default for HttpOptions {
             ca_file: None,
             client_cert: None,
             client_key: None,
+            unix_socket: None,
         }
     }
 }

@@ -106,7 +106,8 @@ impl Response {
     }
 
     /// Returns the URL with `rel="next"` in the header `link` (RFC 8288).
-    pub(super) fn next_link(&self) -> Option<&str> {
+    #[must_use]
+    pub fn next_link(&self) -> Option<&str> {
         let links = self.headers.get_all("link").iter().filter_map(|link| link.to_str().ok());
         links.flat_map(|links| links.split('<').skip(1)).find_map(|link| {
             let (target, parameters) = link.split_once('>')?;

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    path::Path,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -131,7 +132,10 @@ impl Transport {
         let mut secrets = SentSecrets::default();
         match timeout(limit, self.exchange(request, url, &mut secrets)).await {
             Ok(Ok(received)) => self.evaluate(request, url, received, &secrets),
-            Ok(Err(failure)) => Attempt { result: Err(failure), retry_after: None },
+            Ok(Err(failure)) => {
+                let failure = failure.on_socket(self.options.unix_socket.as_deref());
+                Attempt { result: Err(failure), retry_after: None }
+            }
             Err(_elapsed) => {
                 let message = format!("no complete response within {} ms", limit.as_millis());
                 let failure = Failure::new(HttpErrorKind::Timeout, message);
@@ -168,7 +172,7 @@ impl Transport {
                 result => return result,
             }
         }
-        let client = build(files.as_ref())?;
+        let client = build(files.as_ref(), self.options.unix_socket.as_deref())?;
         let received = receive(&client, message, bytes_max).await?;
         self.state().client = Some((files, client));
         Ok(received)
@@ -212,18 +216,20 @@ impl Transport {
     }
 }
 
-fn build(files: Option<&TlsFiles>) -> Result<reqwest::Client, Failure> {
+fn build(files: Option<&TlsFiles>, unix_socket: Option<&Path>) -> Result<reqwest::Client, Failure> {
     let mut tls = match files {
         Some(files) => files.config()?,
         None => tls::without_certificates()?,
     };
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let client = reqwest::Client::builder()
+    let mut builder = reqwest::Client::builder()
         .redirect(redirect::Policy::none())
         .http1_only()
-        .tls_backend_preconfigured(tls)
-        .build();
-    client.map_err(Failure::of_client)
+        .tls_backend_preconfigured(tls);
+    if let Some(path) = unix_socket {
+        builder = builder.unix_socket(path).no_proxy();
+    }
+    builder.build().map_err(Failure::of_client)
 }
 
 async fn receive(

@@ -2,6 +2,8 @@
 
 use std::{
     io::{Read as _, Write as _},
+    os::unix::net::UnixListener,
+    thread,
     time::Duration,
 };
 
@@ -22,6 +24,19 @@ async fn connection_is_reused() {
     http.get(other.url("/")).send().await.unwrap();
     assert!(one.requests().iter().all(|request| request.connection == 1));
     assert_eq!(other.requests()[0].connection, 1);
+}
+
+#[tokio::test]
+async fn connects_to_a_unix_socket() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("api.sock");
+    let http = client(json!({ "unix_socket": path, "retries": 0 }));
+    let error = http.get("http://localhost/v1").send().await.unwrap_err();
+    let help = "check that the server runs, and the path and the permissions of unix_socket";
+    check(&error, "api.sock: cannot connect: No such file", help);
+    let listener = UnixListener::bind(path).unwrap();
+    thread::spawn(move || answer(&mut listener.accept()?.0, OK));
+    assert_eq!(http.get("http://localhost/v1").send().await.unwrap().text().unwrap(), "{}");
 }
 
 /// The server may announce that it closes the connection, or not.

@@ -8,10 +8,7 @@ mod requests;
 mod retries;
 mod tls;
 
-use std::{
-    io::{self, Read as _, Write as _},
-    net::TcpStream,
-};
+use std::io::{self, Read, Write};
 
 use cluster_sdk::{
     http::{HttpClient, HttpError, HttpOptions},
@@ -26,7 +23,7 @@ fn client(options: Value) -> HttpClient {
 }
 
 /// Reads a request without a body, and returns these bytes.
-fn answer(stream: &mut TcpStream, bytes: &[u8]) -> io::Result<()> {
+fn answer(stream: &mut (impl Read + Write), bytes: &[u8]) -> io::Result<()> {
     let mut request = Vec::new();
     let mut byte = [0];
     while !request.ends_with(b"\r\n\r\n") {
