@@ -2,6 +2,7 @@
 
 mod driver;
 mod load;
+mod opening;
 mod paint;
 mod safety;
 mod token;

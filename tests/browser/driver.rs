@@ -157,6 +157,13 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", &media);
     }
 
+    /// Makes all requests fail whose URL matches one of these patterns, such as `*/v1/members`.
+    #[track_caller]
+    pub(crate) fn block(&self, patterns: &[&str]) {
+        self.devtools("Network.enable", &json!({}));
+        self.devtools("Network.setBlockedURLs", &json!({ "urls": patterns }));
+    }
+
     #[track_caller]
     fn devtools(&self, command: &str, parameters: &Value) {
         self.command("goog/cdp/execute", &json!({ "cmd": command, "params": parameters }));

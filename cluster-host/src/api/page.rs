@@ -15,6 +15,8 @@
 //!          Last-Event-ID └── after a lost connection            └── /v1/topologies, after a change of a topology
 //! ```
 //!
+//! After the first resync, one more request reads the earlier events. They appear only in the list of events.
+//!
 //! Each frame updates only the elements that have changed, and each list has a limit. So the page stays fast with
 //! thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send a token.
 //!

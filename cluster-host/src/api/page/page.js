@@ -72,6 +72,9 @@ function span(ms) {
 
 const age = (at) => span(daemonNow() - Date.parse(at));
 const clock = (at) => new Date(at).toLocaleTimeString('en-GB');
+/** Returns the time if it is today, and otherwise the day. */
+const clockOrDay = (at) => new Date(at).toDateString() === new Date(daemonNow()).toDateString() ? clock(at)
+	: new Date(at).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' });
 const moment = (at) => new Date(at).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
 
 /** Creates a text with a relative time, which is updated every second. */
@@ -92,6 +95,7 @@ function tick(element) {
 
 const members = new Map();
 let topologies = [];
+let hasTopologies = false; // whether they were received since the page last connected
 let events = [];          // newest last
 let received = 0;         // number of events
 let cursor;
@@ -115,6 +119,7 @@ function apply(event) {
 	revision = event.revision;
 	asOf = Date.now();
 	if (event.type === 'resync') {
+		if (!received) loadHistory(event);
 		skew = Date.parse(event.at) - Date.now();
 		members.clear();
 		for (const member of event.members) members.set(member.name, member);
@@ -139,9 +144,24 @@ function apply(event) {
 /** Names of the topologies that contain a member. */
 const topologiesOf = (member) => member.topologies.map(({ name }) => name).join(' ');
 
-function addEvent({ type, at, node, member, members: all, topology, reason }) {
-	const names = all ? count(all.length, 'member') : '';
-	events.push({ type, at, node, state: member?.state, topology, reason: reason ?? '', names });
+/** Returns the part of an event that the list shows. */
+const entryOf = ({ type, at, node, member, members: all, topology, status, reason }) =>
+	({ type, at, node, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: all ? count(all.length, 'member') : '' });
+
+/** Adds the events from before the first resync to the list. They change no member. */
+async function loadHistory(first) {
+	const since = `${first.epoch}:${Math.max(0, first.revision - EVENTS_TRIMMED)}`;
+	const text = await request(`v1/events?follow=false&since=${since}`, { read: (response) => response.text() });
+	const earlier = [];
+	sseParser((event) => event.type !== 'resync' && event.revision <= first.revision && earlier.push(entryOf(event)))(text ?? '');
+	events = [...earlier, ...events].slice(-EVENTS_MAX);
+	received += earlier.length;
+	dirty.rebuildEvents = true;
+	draw();
+}
+
+function addEvent(event) {
+	events.push(entryOf(event));
 	if (events.length > EVENTS_MAX) events = events.slice(-EVENTS_TRIMMED);
 	received += 1;
 }
@@ -233,6 +253,9 @@ function summaryOf(notUp) {
 		const status = notUp.length * 2 >= members.size && notUp.length ? 'broken' : 'degraded';
 		return [status, text[0].toUpperCase() + text.slice(1)];
 	}
+	if (!hasTopologies) return ['waiting', 'Loading the topologies …'];
+	const starting = topologies.find(({ health }) => health === 'starting');
+	if (starting) return ['waiting', `Topology ${starting.name} is starting`];
 	if (members.size === 0) return ['waiting', 'No members yet'];
 	return ['healthy', members.size === 1 ? 'Healthy: 1 member, up' : `Healthy: ${num(members.size)} members, all up`];
 }
@@ -626,7 +649,7 @@ function eventRow({ type, at, node, state, topology, reason, names }) {
 	const about = node ? make('button.node-name', { 'data-name': node }, node) : names || topology || '';
 	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', reason].filter(Boolean).join(' · ');
 	return make('li', { 'data-kind': type },
-		make('time', { datetime: at, title: moment(at) }, clock(at)),
+		make('time', { datetime: at, title: moment(at) }, clockOrDay(at)),
 		make('span', 0, make('span.kind', 0, type), ' ', about),
 		make('span.detail', { title: reason }, detail));
 }
@@ -710,13 +733,14 @@ function refreshTopologies() {
 		if (!response) return;
 		const before = topologies.map(({ name }) => name).join(' ');
 		topologies = response.topologies;
+		hasTopologies = true;
 		if (before !== topologies.map(({ name }) => name).join(' ')) dirty.structure = true;
 		renderTopologies();
 		if (dirty.structure) renderMap();
 		for (const section of sections.values()) renderSectionHead(section);
 		dirty.summary = true;
 		draw();
-	}, COALESCE_MS);
+	}, hasTopologies ? COALESCE_MS : 0);
 }
 
 async function refreshPlugins() {
@@ -761,7 +785,7 @@ function refreshExplanation() {
 		explanationTimer = 0;
 		const name = selected;
 		if (name === undefined) return;
-		const response = await request(`v1/members/${encodeURIComponent(name)}`, true);
+		const response = await request(`v1/members/${encodeURIComponent(name)}`, { acceptsNotFound: true });
 		const text = JSON.stringify(response);
 		// An unchanged text is not replaced, so that the user can select and copy it.
 		if (name !== selected || text === explained || response === undefined) return;
@@ -822,12 +846,12 @@ let token = sessionStorage.getItem('token') ?? '';
 
 const headers = (more = {}) => token ? { ...more, authorization: `Bearer ${token}` } : more;
 
-/** Returns the JSON at a path, or nothing. */
-async function request(path, acceptsNotFound = false) {
+/** Returns the body at a path, by default as JSON, or nothing. */
+async function request(path, { acceptsNotFound = false, read = (response) => response.json() } = {}) {
 	try {
 		const response = await fetch(path, { headers: headers(), cache: 'no-store', signal: AbortSignal.timeout(15_000) });
 		if (!response.ok && !(acceptsNotFound && response.status === 404)) return undefined;
-		return await response.json();
+		return await read(response);
 	} catch {
 		return undefined;
 	}
@@ -902,6 +926,7 @@ async function live() {
 			await follow(() => {
 				wait = RETRY_FIRST_MS;
 				isLive = true;
+				hasTopologies = false;
 				root.classList.remove('lost');
 				id('banner').hidden = true;
 				dirty.summary = true;

@@ -1,0 +1,50 @@
+//! The web page of an operator who opens it after something has gone wrong.
+
+use std::{fs, net::TcpListener};
+
+use test_support::write_file;
+
+use super::{WebHost, driver::Browser};
+use crate::{
+    host::{BASIC, Plugins, private_directory},
+    lab,
+};
+
+#[test]
+#[ignore = "make test-all"]
+fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
+    lab::run(0, |_| {
+        let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
+        let file = directory.path().join("nodes");
+        write_file(&file, "a@h\n");
+        // This server never responds, so its topology stays in the state `starting`.
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", silent.local_addr().unwrap());
+        let config = format!(
+            "[topologies.shop]\nstrategy = \"file\"\nconnect = \"none\"\nconfig = {{ path = {file:?} }}\n\
+             [topologies.cache]\nstrategy = \"http\"\nconnect = \"none\"\nconfig = {{ url = {url:?}, timeout = \"10m\" }}\n"
+        );
+        let web_host = WebHost::start(&plugins, config);
+        web_host.host.wait_for("the node", || web_host.host.log().contains("node up").then_some(()));
+        fs::remove_file(&file).unwrap();
+        web_host.host.wait_for("the error", || web_host.host.log().contains("does not exist").then_some(()));
+
+        let browser = Browser::start();
+        browser.block(&["*/v1/topologies"]);
+        browser.open(&web_host.address());
+        browser.wait_text(".tile", "a@h");
+        assert_eq!(browser.text("#summary"), "Loading the topologies …");
+        browser.wait_text("#events li[data-kind=node_up]", "a@h");
+        browser.wait_text("#events li[data-kind=topology_changed]", "degraded");
+        assert_eq!(browser.count("#events li"), web_host.revision() + 1, "each event once, and the resync");
+        browser.save_screenshot("opening-loading");
+
+        browser.block(&[]);
+        browser.wait_text("#summary", "Topology shop is degraded");
+        browser.save_screenshot("opening-degraded");
+        write_file(&file, "a@h\n");
+        browser.wait_text("#summary", "Topology cache is starting");
+        browser.wait_text("#events li", "running");
+        assert_eq!(browser.errors(), [""; 0]);
+    });
+}
