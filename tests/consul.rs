@@ -1,67 +1,163 @@
-//! The configuration of `docs/consul.md` with a real Consul. Debian has no package for Consul.
+//! The recipe of `docs/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second machine.
 
-use std::{env, fs, process::Command, time::Duration};
+use std::{fs, net::TcpListener, path::Path, time::Duration};
 
 use rustix::process::Signal;
-use serde_json::json;
-use test_support::{Process, free_port, now, tied, write_file};
+use serde_json::{Value, json};
+use test_support::{
+    Process,
+    http::{Client, Request},
+    now, tied,
+};
 
-use crate::host::{BASIC, Host, Launch, Plugins, private_directory};
+use crate::{
+    host::{BASIC, Host, Launch, Plugins, private_directory},
+    lab, recipe,
+};
 
-fn start_consul(port: u16) -> Process {
-    let settings = format!(
-        "disable_update_check = true\n\
-         ports {{ http = {port}, server = {}, serf_lan = {}, serf_wan = -1, dns = -1, grpc = -1 }}",
-        free_port(),
-        free_port()
+const ADMIN: &str = "root";
+const SERVER: u16 = 8500;
+const AGENT: u16 = 8501;
+
+/// Instance of the service `shop` at a dynamic port.
+struct Instance {
+    name: String,
+    id: String,
+    _listener: TcpListener,
+}
+
+fn start_consul(arguments: &[&str], settings: &str) -> Process {
+    let common = format!(
+        "disable_update_check = true\nprimary_datacenter = \"dc1\"\n\
+         acl {{ enabled = true, default_policy = \"deny\", tokens {{ master = \"{ADMIN}\", agent = \"{ADMIN}\" }} }}"
     );
-    let consul = Process::start(tied(env::var("CONSUL").unwrap()).args(["agent", "-dev", "-hcl", &settings]));
+    let consul =
+        Process::start(tied("consul").arg("agent").args(arguments).args(["-hcl", &common, "-hcl", settings]));
     consul.wait_line("Synced node info");
     consul
 }
 
-fn register(port: u16, address: &str, status: &str) {
-    let check = json!({ "Name": "alive", "Status": status });
-    let entry =
-        json!({ "Node": address, "Address": address, "Service": { "Service": "shop" }, "Check": check });
-    let url = format!("http://127.0.0.1:{port}/v1/catalog/register");
-    let output = Command::new("curl").args(["-f", "-XPUT", "-d", &entry.to_string(), &url]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+/// Starts the server, and writes a token with the policy of the guide.
+fn start_server() -> Process {
+    // These are the usual values. With those of `-dev`, an agent on a busy machine counts as failed.
+    let gossip = r#"gossip_lan { probe_interval = "1s", probe_timeout = "500ms", suspicion_mult = 4 }"#;
+    let server = start_consul(&["-dev", "-node", "server", "-log-level", "info"], gossip);
+    let rules = &recipe::blocks("consul.md", "text figure")[0];
+    put(SERVER, "/v1/acl/policy", &json!({ "Name": "shop", "Rules": rules }));
+    let token = put(SERVER, "/v1/acl/token", &json!({ "Policies": [{ "Name": "shop" }] }));
+    recipe::mount_run();
+    fs::write("/run/secrets/consul", token["SecretID"].as_str().unwrap()).unwrap();
+    server
+}
+
+fn start_agent(directory: &Path) -> Process {
+    let arguments = ["-node", "agent", "-bind", "127.0.0.2", "-join", "127.0.0.1", "-data-dir"];
+    let ports = format!("ports {{ http = {AGENT}, dns = -1 }}");
+    start_consul(&[&arguments[..], &[directory.to_str().unwrap()]].concat(), &ports)
+}
+
+fn put(port: u16, path: &str, body: &Value) -> Value {
+    let request = Request::put(path).header("x-consul-token", ADMIN).body(body.to_string()).unwrap();
+    let response = Client::port(port).send(request).unwrap();
+    assert_eq!(response.status(), 200, "{path}: {}", response.body());
+    serde_json::from_str(response.body()).unwrap_or_default()
+}
+
+impl Instance {
+    /// Registers an instance with a check that the test sets. `own` is its address, if not that of its machine.
+    fn register(agent: u16, own: &str, status: &str) -> Self {
+        let machine = if agent == SERVER { "127.0.0.1" } else { "127.0.0.2" };
+        let address = if own.is_empty() { machine } else { own };
+        let listener = TcpListener::bind((address, 0)).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let id = format!("shop-{port}");
+        let check = json!({ "TTL": "1h", "Status": status });
+        let service = json!({ "Name": "shop", "ID": id, "Address": own, "Port": port, "Check": check });
+        put(agent, "/v1/agent/service/register", &service);
+        Self { name: format!("{id}@{address}"), id, _listener: listener }
+    }
+
+    /// Sets the check to `pass`, `warn` or `fail`.
+    fn set_check(&self, agent: u16, result: &str) {
+        put(agent, &format!("/v1/agent/check/{result}/service:{}", self.id), &Value::Null);
+    }
+
+    /// Waits until the strategy reports the instance as ready, or as not ready.
+    #[track_caller]
+    fn wait_ready(&self, host: &Host, is_ready: bool) {
+        host.wait_for(&format!("ready = {is_ready}"), || {
+            let explanation = host.try_get(&format!("/v1/members/{}", self.name)).ok()?;
+            let report = &explanation["reported_by"][0];
+            (report["node"]["ready"] == is_ready && report["missing"].is_null()).then_some(())
+        });
+    }
+}
+
+fn start_host(plugins: &Plugins) -> Host {
+    let config = recipe::blocks("consul.md", "toml").remove(0);
+    Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
 }
 
 #[test]
 #[ignore = "make test-real"]
-fn changes_arrive_immediately_and_an_outage_changes_no_member() {
-    let (port, plugins, directory) = (free_port(), Plugins::with(&[BASIC]), private_directory());
-    let consul = start_consul(port);
-    let token = directory.path().join("token");
-    write_file(&token, "secret");
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/consul.md")).unwrap();
-    let block = page.split("```").find_map(|block| block.strip_prefix("toml\n")).unwrap();
-    let config = block
-        .replace("8500", &port.to_string())
-        .replace("/run/secrets/consul", token.to_str().unwrap())
-        .replace("{ tcp = { port = 9000 } }", "\"none\"");
-    register(port, "127.0.0.2", "passing");
-    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
-    host.wait_up(&["shop@127.0.0.2"]);
+fn each_instance_is_a_member_and_an_outage_changes_none() {
+    lab::run(0, |_| {
+        let (server, plugins) = (start_server(), Plugins::with(&[BASIC]));
+        let instances = ["", "", "", "127.0.0.9"].map(|own| Instance::register(SERVER, own, "passing"));
+        let mut names: Vec<_> = instances.iter().map(|instance| &instance.name).collect();
+        let host = start_host(&plugins);
+        host.wait_up(&names);
+        assert_eq!(host.topology("shop")["reason"], Value::Null);
 
-    // A request that waits for the complete interval does not exceed its time limit.
-    host.wait_for("a response without a change", || (host.counter("shop", "rounds") >= 2).then_some(()));
-    assert_eq!(host.counter("shop", "failed_rounds"), 0);
+        let starting = Instance::register(SERVER, "", "critical");
+        starting.wait_ready(&host, false);
+        assert_eq!(host.view().state(&starting.name), Some("discovered"));
+        starting.set_check(SERVER, "warn");
+        names.push(&starting.name);
+        host.wait_up(&names);
 
-    let begin = now();
-    register(port, "127.0.0.3", "passing");
-    host.wait_up(&["shop@127.0.0.2", "shop@127.0.0.3"]);
-    println!("registration to node_up: {:?}", begin.elapsed());
-    assert!(begin.elapsed() < Duration::from_secs(2));
+        server.kill();
+        host.wait_health("shop", "degraded", &["cannot connect"]);
+        host.wait_up(&names);
+        assert_eq!(host.view().count("node_down"), 0);
+    });
+}
 
-    consul.signal(Signal::STOP);
-    host.wait_health("shop", "degraded", &["no complete response"]);
-    consul.signal(Signal::CONT);
-    host.wait_health("shop", "running", &[]);
-    assert_eq!(host.view().count("node_down"), 0);
+/// An agent that crashes has a critical check. An agent that stops leaves the catalog with its instances.
+#[test]
+#[ignore = "make test-real"]
+fn a_restart_of_an_agent_removes_no_node() {
+    lab::run(0, |_| {
+        let (_server, plugins, directory) = (start_server(), Plugins::with(&[BASIC]), private_directory());
+        let agent = start_agent(directory.path());
+        let [other, instance] = [SERVER, AGENT].map(|agent| Instance::register(agent, "", "passing"));
+        let host = start_host(&plugins);
+        host.wait_up(&[&other.name, &instance.name]);
 
-    register(port, "127.0.0.2", "critical");
-    host.wait_up(&["shop@127.0.0.3"]);
+        agent.kill();
+        instance.wait_ready(&host, false);
+        let agent = start_agent(directory.path());
+        instance.set_check(AGENT, "pass");
+        instance.wait_ready(&host, true);
+
+        agent.signal(Signal::TERM);
+        host.wait_topology("shop", "a missing node", |topology| {
+            topology["missing"][0]["name"] == *instance.name
+        });
+        // By default, the node would be removed after 10 s. This is also how long a blocking query waits.
+        let (begin, rounds) = (now(), host.counter("shop", "rounds"));
+        host.wait_for("a response without a change", || {
+            (begin.elapsed() > Duration::from_secs(11) && host.counter("shop", "rounds") > rounds)
+                .then_some(())
+        });
+        agent.wait();
+        let _agent = start_agent(directory.path());
+        instance.wait_ready(&host, true);
+        assert_eq!(["node_down", "node_left"].map(|kind| host.view().count(kind)), [0, 0]);
+        assert_eq!(host.counter("shop", "failed_rounds"), 0);
+
+        put(AGENT, &format!("/v1/agent/service/deregister/{}", instance.id), &Value::Null);
+        drop(instance);
+        host.wait_up(&[&other.name]);
+    });
 }

@@ -26,8 +26,7 @@ fn prints_the_first_result_as_text_or_json() {
                  b@h   -          -            -\n";
     assert_eq!((code, out.as_str(), errors.as_str()), (Some(0), table, ""));
     let (code, out, _) = discover("static_list", r#"{"nodes": ["a@h"], "partial": true}"#, &["--json"]);
-    let node =
-        json!({ "name": "a@h", "addresses": [], "attributes": {}, "incarnation": null, "leaving": false });
+    let node = json!({ "name": "a@h", "addresses": [], "attributes": {}, "incarnation": null, "leaving": false, "ready": true });
     let view = json!({
         "strategy": "static_list", "completeness": "partial", "ttl_ms": null, "health": "running", "reason": null,
         "nodes": [node],

@@ -8,7 +8,7 @@ mod tests;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, LocalNode, Result, Secret, Strategy,
+    ConfigDuration, ConfigError, Context, LocalNode, Reason, Result, Secret, Strategy,
     http::{HttpClient, HttpError, HttpOptions, Pagination, Response, Url},
 };
 
@@ -19,6 +19,9 @@ use crate::{
     parser::{self, Mapping, ParsedNodes},
     poll::{FetchError, FetchResult, Source, poll},
 };
+
+/// Header with which Nomad announces another page.
+const NOMAD_NEXT: &str = "X-Nomad-NextToken";
 
 /// Strategy `http`.
 #[derive(Debug)]
@@ -32,6 +35,10 @@ parser_options! {
         /// URL to request, for example `http://127.0.0.1:8500/v1/catalog/service/shop`. Required. It must not contain a
         /// user or a password: use `headers` or `bearer`.
         pub url: Url,
+        /// Unix socket to connect to instead of the host of `url`, for example `"${NOMAD_SECRETS_DIR}/api.sock"`.
+        /// Default: TCP.
+        #[serde(default)]
+        pub unix_socket: Option<PathBuf>,
         /// Location of the next page. "link": the header `link` with rel="next". "/links/next": a JSON pointer to the
         /// URL. `{ pointer = "/meta/next_page", query = "page" }`: a JSON pointer to a token for the query. `{ header =
         /// "X-Nomad-NextToken", query = "next_token" }`: a header with a token for the query. Default: there is only
@@ -103,6 +110,7 @@ impl HttpConfig {
         options.ca_file = self.ca_file.clone();
         options.client_cert = self.client_cert.clone();
         options.client_key = self.client_key.clone();
+        options.unix_socket = self.unix_socket.clone();
         options
     }
 }
@@ -133,7 +141,6 @@ impl Strategy for Http {
             blocking_query: config.index_header.map(|header| BlockingQuery::new(header, wait)),
             url: config.url,
             pagination: config.next.map(NextPage::into_pagination),
-            previous: ParsedNodes::default(),
         };
         poll(source, config.interval.get(), &ctx).await
     }
@@ -146,8 +153,6 @@ struct HttpSource {
     url: Url,
     pagination: Option<Pagination>,
     blocking_query: Option<BlockingQuery>,
-    /// Last complete list, if there are several pages.
-    previous: ParsedNodes,
 }
 
 impl Source for HttpSource {
@@ -158,14 +163,6 @@ impl Source for HttpSource {
             is_denied: err.is_denied(),
             retry_after: err.retry_after(),
         });
-        if let (Some(nodes), Some(_)) = (&mut nodes, &self.pagination) {
-            if error.is_some() {
-                nodes.add_failed_pages(&self.previous);
-            }
-            if !nodes.is_partial {
-                self.previous.clone_from(nodes);
-            }
-        }
         FetchResult { nodes, error }
     }
 
@@ -199,6 +196,10 @@ impl HttpSource {
         let parsed =
             parser::parse(page.bytes(), &self.mapping).map_err(|err| page.unexpected(err.reason()))?;
         nodes.get_or_insert_default().extend(parsed);
+        if self.pagination.is_none() && (page.next_link().is_some() || page.header(NOMAD_NEXT).is_some()) {
+            let help = "set next to read all pages, or request all nodes in one page";
+            return Err(page.unexpected(Reason::new("the list has further pages").with_help(help)));
+        }
         Ok(())
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **Invariant:** an error never removes a node. If a command or a request fails, or a file is missing or incomplete,
-//! no list is reported. If an item of a list is invalid, the list is reported as partial.
+//! no list is reported. If an item of a list is invalid, its node stays as it was last reported.
 
 mod exec;
 mod file;
@@ -21,6 +21,6 @@ mod testing;
 pub use exec::{Exec, ExecConfig};
 pub use file::{File, FileConfig};
 pub use http::{Http, HttpConfig, NextPage};
-pub use parser::{Field, FieldError, Pointer, PointerError, Port};
+pub use parser::{Field, FieldError, Pointer, PointerError, Port, ReadyValues};
 
 cluster_sdk::export_plugin!(strategies: [Exec, File, Http]);

@@ -25,7 +25,8 @@ macro_rules! parser_options {
             pub pointer: Option<crate::parser::Pointer>,
             /// Template for the names of nodes, with fields of an item: "app@{Address}", "app@{Node.Address}" for a
             /// nested field, or "app@{/Node/Address}" with a JSON pointer. "app@{value}" uses a string or a line.
-            /// Default: a string or a line is the name, and an object has the key "name".
+            /// "app@{Service.Address|Node.Address}" uses the first field that is not empty. Default: a string or a line
+            /// is the name, and an object has the key "name".
             #[serde(default)]
             pub name_template: Option<cluster_sdk::NameTemplate>,
             /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of strings. If an
@@ -33,13 +34,20 @@ macro_rules! parser_options {
             /// "address".
             #[serde(default)]
             pub addresses: Option<Vec<crate::parser::Field>>,
-            /// Port to add to each address: a number, or the field that contains it. Default: no port is added.
+            /// Port of each address, or of the host part of the name: a number, or the field that contains it. It replaces
+            /// a port in an address. Default: the addresses stay as they are.
             #[serde(default)]
             pub port: Option<crate::parser::Port>,
             /// Attributes and their fields, for example `{ zone = "Meta.zone" }`. Missing fields are left out. A list
             /// of strings is joined with commas. Default: the key "attributes".
             #[serde(default)]
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
+            /// Fields and the values that they have in a ready node, for example `{ status = "running" }` or
+            /// `{ "Checks.*.Status" = ["passing", "warning"] }`. `*` stands for each item of a list. A node that is not
+            /// ready stays a member and keeps its connection, but is not connected again. Default: a node is ready
+            /// unless its key "ready" is false.
+            #[serde(default)]
+            pub ready: Option<std::collections::BTreeMap<String, crate::parser::ReadyValues>>,
         }
 
         impl $config {
@@ -50,6 +58,7 @@ macro_rules! parser_options {
                     addresses: self.addresses.clone(),
                     port: self.port.clone(),
                     attributes: self.attributes.clone(),
+                    ready: self.ready.clone(),
                 }
             }
         }

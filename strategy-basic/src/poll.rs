@@ -50,8 +50,18 @@ pub(crate) async fn poll(mut source: impl Source, interval: Duration, ctx: &Cont
     let default = Backoff::default();
     let backoff = Backoff { first: default.first.min(interval), cap: default.cap.max(interval) };
     let mut failures: u32 = 0;
+    let mut previous = ParsedNodes::default();
     loop {
-        let FetchResult { nodes, error } = source.fetch(ctx).await;
+        let FetchResult { mut nodes, error } = source.fetch(ctx).await;
+        if let Some(nodes) = &mut nodes {
+            nodes.keep_invalid(&previous);
+            if error.is_some() {
+                nodes.add_failed_pages(&previous);
+            }
+            if !nodes.is_partial {
+                previous.clone_from(nodes);
+            }
+        }
         failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
         ctx.count("rounds", 1);
         ctx.count("failed_rounds", u64::from(error.is_some()));
@@ -67,16 +77,16 @@ pub(crate) async fn poll(mut source: impl Source, interval: Duration, ctx: &Cont
 /// Reports the nodes and the health of the topology.
 pub(crate) fn report(ctx: &Context, nodes: Option<ParsedNodes>, error: Option<FetchError>) {
     let item_errors = nodes.as_ref().and_then(ParsedNodes::item_errors);
-    let is_partial = nodes.as_ref().is_some_and(|nodes| nodes.is_partial);
+    let note = nodes.as_ref().and_then(ParsedNodes::note);
     let nodes = nodes.filter(|nodes| !nodes.is_unknown());
     let refused =
         nodes.and_then(|nodes| ctx.report(nodes.into_view()).err()).map(|refused| refused.to_string().into());
     let is_denied = error.as_ref().is_some_and(|error| error.is_denied);
     let reasons = [refused, error.map(|error| error.reason), item_errors];
-    match Reason::join(reasons.into_iter().flatten()) {
-        None if is_partial => ctx.healthy_with_note("the list is marked as partial, so no node is removed"),
-        None => ctx.healthy(),
-        Some(reason) if is_denied => ctx.denied(reason),
-        Some(reason) => ctx.degraded(reason),
+    match (Reason::join(reasons.into_iter().flatten()), note) {
+        (None, Some(note)) => ctx.healthy_with_note(note),
+        (None, None) => ctx.healthy(),
+        (Some(reason), _) if is_denied => ctx.denied(reason),
+        (Some(reason), _) => ctx.degraded(reason),
     }
 }

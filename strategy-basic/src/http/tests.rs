@@ -147,6 +147,50 @@ fn joins_all_pages_into_one_list() {
     wait_healthy(&host);
 }
 
+/// Otherwise, the nodes of the other pages would be removed. GitLab and GitHub send `link`, and Nomad its own header.
+#[test]
+fn a_first_page_is_not_the_complete_list() {
+    for (header, value) in [("link", "</v1/nodes?page=2>; rel=\"next\""), ("x-nomad-nexttoken", "default.b")]
+    {
+        let server = Server::http(move |_| Reply::ok("a@h").header(header, value));
+        let host = start(&server, json!({}));
+        assert_eq!(wait_names(&host, &["a@h"]).completeness, Completeness::Partial);
+        assert!(wait_reason(&host).contains("the list has further pages; set next"));
+    }
+}
+
+#[test]
+fn a_node_that_moves_to_the_next_page_is_no_conflict() {
+    let server = Server::http(|request| {
+        if request.line.ends_with("page=2") {
+            return Reply::ok("b@h\nc@h");
+        }
+        Reply::ok("a@h\nb@h").header("link", "</?page=2>; rel=next")
+    });
+    let host = start(&server, json!({ "next": "link" }));
+    assert!(wait_names(&host, &["a@h", "b@h", "c@h"]).nodes.conflicts().is_empty());
+}
+
+/// Without its address, a connector would connect the node at another one.
+#[test]
+fn an_invalid_item_changes_no_known_node_and_is_not_connected() {
+    let (server, state) = changing(|state| {
+        let items = match state {
+            0 => json!([{ "name": "a@h", "port": 1 }, { "name": "b@h", "port": 2 }]),
+            _ => json!([{ "name": "a@h", "port": 1 }, { "name": "b@h" }, { "name": "c@h" }]),
+        };
+        Reply::ok(items.to_string())
+    });
+    let host = start(&server, json!({ "port": "port" }));
+    wait_names(&host, &["a@h", "b@h"]);
+    state.store(1, Ordering::Relaxed);
+    let node = |name| cluster_sdk::Node::try_new(name).unwrap();
+    let expected = [node("a@h").address("h:1"), node("b@h").address("h:2"), node("c@h").with_not_ready()];
+    for _round in 0..2 {
+        assert_eq!(wait_names(&host, &["a@h", "b@h", "c@h"]).nodes, expected.iter().cloned().collect());
+    }
+}
+
 /// An empty list is valid: there are no nodes.
 #[test]
 fn reports_invalid_responses_as_errors() {

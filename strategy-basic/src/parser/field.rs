@@ -8,6 +8,9 @@ use cluster_sdk::{
     serde_json::Value,
 };
 
+/// Field that is the complete item, if the item is a string or a line.
+const ITEM: &str = "value";
+
 /// JSON pointer (RFC 6901): `""` is the complete document, `/data/0` the first item of `data`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pointer(String);
@@ -17,7 +20,8 @@ pub struct Pointer(String);
 #[error("{0:?} is not a JSON pointer; write one that begins with a slash, for example \"/data/nodes\"")]
 pub struct PointerError(String);
 
-/// Field of an item: `Address`, `Node.Address`, or the JSON pointer `/Node/Address`.
+/// Field of an item: `Address`, `Node.Address`, or the JSON pointer `/Node/Address`. Of several fields, as in
+/// `Service.Address|Node.Address`, the first one that is not empty is used.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Field(String);
 
@@ -60,11 +64,6 @@ impl Field {
     /// Returns the value of the field. A field that is null counts as missing.
     pub(super) fn of<'a>(&self, item: &'a Value) -> Option<&'a Value> {
         find(item, &self.0).filter(|value| !value.is_null())
-    }
-
-    /// Returns the top-level key of the field.
-    pub(super) fn key(&self) -> Cow<'_, str> {
-        key(&self.0)
     }
 }
 
@@ -115,20 +114,36 @@ impl JsonSchema for Port {
 
 /// Returns the value of a field or a placeholder.
 pub(super) fn find<'a>(item: &'a Value, name: &str) -> Option<&'a Value> {
-    if name.starts_with('/') {
-        return item.pointer(name);
-    }
-    item.get(name).or_else(|| name.split('.').try_fold(item, |value, key| value.get(key)))
+    let values = name.split('|').filter_map(|name| match item {
+        Value::String(_) if name == ITEM => Some(item),
+        _ if name.starts_with('/') => item.pointer(name),
+        _ => item.get(name).or_else(|| name.split('.').try_fold(item, |value, key| value.get(key))),
+    });
+    values.min_by_key(|value| value.is_null() || value.as_str() == Some(""))
 }
 
-/// Returns the top-level key of a field or a placeholder.
-pub(super) fn key(name: &str) -> Cow<'_, str> {
-    match name.strip_prefix('/') {
-        Some(pointer) => {
-            let first = pointer.split('/').next().unwrap_or_default();
-            first.replace("~1", "/").replace("~0", "~").into()
+/// Returns the values of a field in which `*` stands for each item of a list. Returns `None` if a value is missing.
+pub(super) fn find_all<'a>(item: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
+    let (list, rest) = if name.starts_with('/') { name.split_once("/*") } else { name.split_once(".*") }
+        .map_or((name, None), |(list, rest)| (list, Some(rest.trim_start_matches('.'))));
+    match (find(item, list)?, rest) {
+        (value, None) => Some(vec![value]),
+        // Servers that are written in Go return null for an empty list.
+        (Value::Null, Some(_)) => Some(Vec::new()),
+        (list, Some("")) => Some(list.as_array()?.iter().collect()),
+        (list, Some(rest)) => {
+            let values: Option<Vec<_>> = list.as_array()?.iter().map(|item| find_all(item, rest)).collect();
+            Some(values?.concat())
         }
-        None => name.split('.').next().unwrap_or_default().into(),
+    }
+}
+
+/// Returns a string, a number or a boolean as text.
+pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(text.into()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

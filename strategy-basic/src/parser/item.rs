@@ -6,18 +6,16 @@ use cluster_sdk::{Node, NodeError, NodeName, Reason, TemplateValues, UnnamedErro
 
 use super::{
     Mapping,
-    field::{Field, Port, find},
+    field::{Field, Port, find, find_all, text},
     type_name,
 };
 
 /// Allowed keys of an item if no option maps its fields.
-const KEYS: [&str; 4] = ["name", "address", "addresses", "attributes"];
-/// Placeholder for the complete item, if the item is a string.
-const ITEM: &str = "value";
+const KEYS: [&str; 5] = ["name", "address", "addresses", "attributes", "ready"];
 
 /// Error of an item that is not a valid node. The other items are still used.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ItemError {
+pub(crate) enum ItemError {
     /// The item is neither a string nor an object.
     #[error("expected a string or an object, found {0}")]
     Type(&'static str),
@@ -33,6 +31,12 @@ pub(super) enum ItemError {
     /// A field has a wrong type.
     #[error("{0}: expected {2}, found {1}")]
     Field(String, &'static str, &'static str),
+    /// A field is missing that an option requires.
+    #[error("no value for `{field}`, which the option {option} requires")]
+    Missing { field: String, option: &'static str },
+    /// The value of a field is not a port.
+    #[error("{0}: {1} is not a port from 1 to 65535")]
+    Port(String, String),
     /// The node exceeds a limit.
     #[error("{0}")]
     Node(#[from] NodeError),
@@ -46,19 +50,19 @@ impl ItemError {
             Self::NoName => reason.with_help("set name_template, for example \"app@{address}\""),
             Self::UnknownKey(_) => reason
                 .with_help("move the key into \"attributes\", or set name_template, addresses or attributes"),
+            Self::Missing { .. } | Self::Port(..) => {
+                reason.with_help("correct the option, or the item at the source")
+            }
             Self::Type(_) | Self::Unnamed(_) | Self::Field(..) | Self::Node(_) => reason,
         }
     }
 }
 
 /// Values of an item for the placeholders of a template.
-pub(super) struct Item<'a>(pub(super) &'a Value);
+struct Item<'a>(&'a Value);
 
 impl TemplateValues for Item<'_> {
     fn value(&self, placeholder: &str) -> Option<Cow<'_, str>> {
-        if placeholder == ITEM && self.0.is_string() {
-            return text(self.0);
-        }
         text(find(self.0, placeholder)?)
     }
 }
@@ -82,11 +86,21 @@ fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     Ok(NodeName::try_new(name).map_err(UnnamedError::from)?)
 }
 
-/// Adds the addresses and attributes of an item to its node.
+/// Adds the addresses, the readiness and the attributes of an item to its node.
 fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, ItemError> {
     check_keys(item, mapping)?;
-    for address in addresses(item, mapping)? {
+    let mut addresses = addresses(item, mapping)?;
+    if let Some(port) = port(item, mapping)? {
+        if addresses.is_empty() {
+            addresses.push(node.name().host().to_owned().into());
+        }
+        addresses = addresses.iter().map(|address| with_port(address, port).into()).collect();
+    }
+    for address in addresses {
         node = node.address(&address);
+    }
+    if !is_ready(item, mapping)? {
+        node = node.with_not_ready();
     }
     let attributes = attributes(item, mapping)?;
     let attributes = attributes.iter().map(|(key, value)| (*key, value.as_ref()));
@@ -96,15 +110,13 @@ fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, Ite
 /// Rejects unknown keys if no option maps the fields, because a misspelled key would have no effect. With such options,
 /// the format is defined by a third party.
 fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
-    if mapping.name.is_some() || mapping.addresses.is_some() || mapping.attributes.is_some() {
+    let Mapping { pointer: _, name, addresses, port, attributes, ready } = mapping;
+    let has_port_field = matches!(port, Some(Port::Field(_)));
+    if name.is_some() || addresses.is_some() || has_port_field || attributes.is_some() || ready.is_some() {
         return Ok(());
     }
-    let port = match &mapping.port {
-        Some(Port::Field(field)) => Some(field.key()),
-        _ => None,
-    };
     let mut keys = item.as_object().into_iter().flat_map(|item| item.keys());
-    match keys.find(|key| !KEYS.contains(&key.as_str()) && port.as_deref() != Some(key.as_str())) {
+    match keys.find(|key| !KEYS.contains(&key.as_str())) {
         Some(key) => Err(ItemError::UnknownKey(key.clone())),
         None => Ok(()),
     }
@@ -135,8 +147,7 @@ fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<Cow<'a, str>>
             }
         }
     }
-    let Some(port) = port(item, mapping)? else { return Ok(addresses) };
-    Ok(addresses.iter().map(|address| Cow::Owned(with_port(address, port))).collect())
+    Ok(addresses)
 }
 
 fn port(item: &Value, mapping: &Mapping) -> Result<Option<u16>, ItemError> {
@@ -145,21 +156,40 @@ fn port(item: &Value, mapping: &Mapping) -> Result<Option<u16>, ItemError> {
         Some(Port::Number(port)) => return Ok(Some(*port)),
         Some(Port::Field(field)) => field,
     };
-    let Some(value) = field.of(item) else { return Ok(None) };
-    let number = match value {
-        Value::String(text) => text.parse().ok(),
-        value => value.as_u64().and_then(|port| u16::try_from(port).ok()),
-    };
-    number.map(Some).ok_or_else(|| wrong(field.as_str(), value, "a port"))
+    let missing = || ItemError::Missing { field: field.as_str().to_owned(), option: "port" };
+    let value = field.of(item).ok_or_else(missing)?;
+    let text = text(value).ok_or_else(|| wrong(field.as_str(), value, "a port"))?;
+    let port = text.parse().ok().filter(|port| *port > 0);
+    port.map(Some)
+        .ok_or_else(|| ItemError::Port(field.as_str().to_owned(), format!("{:.20}", value.to_string())))
 }
 
-/// Adds a port to an address, with brackets for IPv6.
+/// Sets the port of `host`, `host:port`, `ipv6`, `[ipv6]` or `[ipv6]:port`.
 fn with_port(address: &str, port: u16) -> String {
-    if address.contains(':') && !address.starts_with('[') {
-        format!("[{address}]:{port}")
-    } else {
-        format!("{address}:{port}")
+    match address.rsplit_once(':') {
+        Some((host, _)) if host.ends_with(']') || !host.contains(':') => format!("{host}:{port}"),
+        Some(_) if !address.starts_with('[') => format!("[{address}]:{port}"),
+        _ => format!("{address}:{port}"),
     }
+}
+
+fn is_ready(item: &Value, mapping: &Mapping) -> Result<bool, ItemError> {
+    let Some(conditions) = &mapping.ready else {
+        let Some(value) = item.get("ready").filter(|value| !value.is_null()) else { return Ok(true) };
+        return value.as_bool().ok_or_else(|| wrong("ready", value, "a boolean"));
+    };
+    let mut is_ready = true;
+    for (field, ready) in conditions {
+        let missing = || ItemError::Missing { field: field.clone(), option: "ready" };
+        for value in find_all(item, field).ok_or_else(missing)? {
+            is_ready &= match text(value) {
+                Some(text) => ready.contains(&text),
+                None if value.is_null() => false,
+                None => return Err(wrong(field, value, "a string, a number or a boolean")),
+            };
+        }
+    }
+    Ok(is_ready)
 }
 
 fn attributes<'a>(item: &'a Value, mapping: &'a Mapping) -> Result<Vec<(&'a str, Cow<'a, str>)>, ItemError> {
@@ -193,14 +223,6 @@ fn joined(value: &Value) -> Option<Cow<'_, str>> {
     let Value::Array(list) = value else { return text(value) };
     let strings: Option<Vec<_>> = list.iter().map(text).collect();
     Some(strings?.join(",").into())
-}
-
-fn text(value: &Value) -> Option<Cow<'_, str>> {
-    match value {
-        Value::String(text) => Some(text.into()),
-        Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
 }
 
 fn wrong(name: &str, value: &Value, form: &'static str) -> ItemError {

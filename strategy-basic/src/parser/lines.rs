@@ -1,8 +1,8 @@
 //! Parser for the format with one name per line.
 
-use cluster_sdk::{Node, NodeName, serde_json::Value};
+use cluster_sdk::serde_json::Value;
 
-use super::{Mapping, ParseError, ParsedNodes, item::Item};
+use super::{Mapping, ParseError, ParsedNodes, item};
 
 /// Parses one name per line. Blank lines and comments are skipped. A `#` starts a comment at the beginning of a word.
 /// One invalid line makes the complete text invalid: the text may be something other than a list.
@@ -13,12 +13,12 @@ pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         if name.is_empty() {
             continue;
         }
-        let name = match &mapping.name {
-            Some(template) => template.name(&Item(&Value::from(name))),
-            None => NodeName::try_new(name).map_err(Into::into),
-        };
-        let name = name.map_err(|error| ParseError::Line { line: index.saturating_add(1), error })?;
-        found.nodes.push(Node::new(name));
+        let item = Value::from(name);
+        found.note_fields(&item, mapping);
+        let node = item::parse(&item, mapping);
+        found
+            .nodes
+            .push(node.map_err(|(_, error)| ParseError::Line { line: index.saturating_add(1), error })?);
     }
     Ok(found)
 }

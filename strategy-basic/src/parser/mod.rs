@@ -10,18 +10,22 @@
 mod field;
 mod item;
 mod lines;
+mod readiness;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cluster_sdk::{
-    NameTemplate, Node, Reason, UnnamedError, View,
+    NameTemplate, Node, Reason, View,
     serde_json::{self, Value},
 };
 
-pub use self::field::{Field, FieldError, Pointer, PointerError, Port};
 use self::item::ItemError;
+pub use self::{
+    field::{Field, FieldError, Pointer, PointerError, Port},
+    readiness::ReadyValues,
+};
 
 /// Maximum number of item errors that are reported in full.
 const ITEM_ERRORS_MAX: usize = 3;
@@ -34,6 +38,7 @@ pub(crate) struct Mapping {
     pub(crate) addresses: Option<Vec<Field>>,
     pub(crate) port: Option<Port>,
     pub(crate) attributes: Option<BTreeMap<String, Field>>,
+    pub(crate) ready: Option<BTreeMap<String, ReadyValues>>,
 }
 
 /// Parsed nodes of one document, or of several pages.
@@ -42,11 +47,13 @@ pub(crate) struct ParsedNodes {
     nodes: Vec<Node>,
     /// Whether the source marked the list as partial.
     pub(crate) is_partial: bool,
-    /// Nodes of invalid items that have a name, without their addresses and attributes.
+    /// Nodes of invalid items that have a name: as they were last reported, or else not ready.
     invalid: Vec<Node>,
     /// Errors of the first invalid items.
     item_errors: Vec<Reason>,
     item_error_count: usize,
+    /// Fields of the options `addresses` and `attributes`, and whether any item has them.
+    fields: BTreeMap<String, bool>,
 }
 
 /// Error of a list that cannot be parsed at all.
@@ -60,8 +67,8 @@ pub(crate) enum ParseError {
     Line {
         /// Number of the line, starting at 1.
         line: usize,
-        /// Error of the name.
-        error: UnnamedError,
+        /// Error of its node.
+        error: ItemError,
     },
     /// The content begins like JSON, but is invalid.
     #[error("invalid JSON: {0}")]
@@ -69,6 +76,9 @@ pub(crate) enum ParseError {
     /// There is no list at the JSON pointer.
     #[error("expected a list at the JSON pointer {0:?}, found {1}")]
     NoList(String, &'static str),
+    /// The key `partial` has a wrong type.
+    #[error("partial: expected a boolean, found {0}")]
+    Partial(&'static str),
 }
 
 impl ParseError {
@@ -77,14 +87,20 @@ impl ParseError {
         let reason = Reason::from(self.to_string());
         match self {
             Self::NoList(..) => reason.with_help("set pointer to the JSON pointer of the list"),
-            Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) => reason,
+            Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) | Self::Partial(_) => reason,
         }
     }
 }
 
 impl ParsedNodes {
     /// Adds the nodes of another page.
-    pub(crate) fn extend(&mut self, page: Self) {
+    pub(crate) fn extend(&mut self, mut page: Self) {
+        // A new node moves others to the next page, so two pages can have the same node. This is not a conflict.
+        let last: HashSet<_> = self.nodes.iter().rev().take(page.nodes.len()).collect();
+        page.nodes.retain(|node| !last.contains(node));
+        for (field, is_found) in page.fields {
+            *self.fields.entry(field).or_default() |= is_found;
+        }
         self.nodes.extend(page.nodes);
         self.invalid.extend(page.invalid);
         self.is_partial |= page.is_partial;
@@ -105,9 +121,50 @@ impl ParsedNodes {
         let known = self.nodes.iter().filter_map(|node| positions.get(node.name()));
         let is_sorted = known.clone().is_sorted();
         match known.max() {
-            Some(end) if is_sorted => self.nodes.extend(previous.into_iter().skip(*end).cloned()),
+            Some(end) if is_sorted => {
+                let invalid: HashSet<_> = self.invalid.iter().map(Node::name).collect();
+                let failed = previous.into_iter().skip(*end).filter(|node| !invalid.contains(node.name()));
+                self.nodes.extend(failed.cloned());
+            }
             _ => self.is_partial = true,
         }
+    }
+
+    /// Gives the nodes of invalid items their previous description, so that their members do not change.
+    pub(crate) fn keep_invalid(&mut self, previous: &Self) {
+        if self.invalid.is_empty() {
+            return;
+        }
+        let previous = previous.nodes.iter().chain(&previous.invalid);
+        let mut previous: HashMap<_, _> = previous.map(|node| (node.name(), node)).collect();
+        for node in &self.nodes {
+            previous.remove(node.name());
+        }
+        for node in &mut self.invalid {
+            if let Some(known) = previous.remove(node.name()) {
+                node.clone_from(known);
+            }
+        }
+    }
+
+    /// Records which of the optional fields an item has.
+    fn note_fields(&mut self, item: &Value, mapping: &Mapping) {
+        let attributes = mapping.attributes.iter().flat_map(BTreeMap::values);
+        for field in mapping.addresses.iter().flatten().chain(attributes) {
+            if self.fields.get(field.as_str()) != Some(&true) {
+                self.fields.insert(field.as_str().to_owned(), field::find(item, field.as_str()).is_some());
+            }
+        }
+    }
+
+    /// Returns what the operator should know about a valid list.
+    pub(crate) fn note(&self) -> Option<Reason> {
+        let partial = self.is_partial.then(|| "the list is marked as partial, so no node is removed".into());
+        let unused = self.fields.iter().filter(|(_, is_found)| !**is_found).map(|(field, _)| {
+            Reason::new(format!("no item has the field `{field}`"))
+                .with_help("correct or remove the field in the option addresses or attributes")
+        });
+        Reason::join(partial.into_iter().chain(unused))
     }
 
     fn add_error(&mut self, index: usize, error: &ItemError) {
@@ -141,14 +198,14 @@ impl ParsedNodes {
     }
 }
 
-/// Parses JSON or one name per line. The first character decides.
+/// Parses JSON or one name per line. The first character decides, unless the option `pointer` requires JSON.
 pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let text = str::from_utf8(bytes).map_err(|err| {
         let before = bytes.get(..err.valid_up_to()).unwrap_or_default();
         ParseError::NotUtf8(before.iter().filter(|byte| **byte == b'\n').count().saturating_add(1))
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if text.trim_start().starts_with(['[', '{']) {
+    if mapping.pointer.is_some() || text.trim_start().starts_with(['[', '{']) {
         parse_json(&serde_json::from_str(text)?, mapping)
     } else {
         lines::parse(text, mapping)
@@ -161,17 +218,22 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         None if document.is_array() => list_at(document, "")?,
         None => list_at(document, "/nodes")?,
     };
-    let mut found = ParsedNodes {
-        is_partial: document.get("partial") == Some(&Value::Bool(true)),
-        ..ParsedNodes::default()
+    let is_partial = match document.get("partial") {
+        Some(Value::Bool(is_partial)) => *is_partial,
+        None | Some(Value::Null) => false,
+        // The key may have another meaning in the format of a third party.
+        Some(_) if mapping.pointer.is_some() => false,
+        other => return Err(ParseError::Partial(type_name(other))),
     };
+    let mut found = ParsedNodes { is_partial, ..ParsedNodes::default() };
     found.nodes.reserve(list.len());
     for (index, item) in list.iter().enumerate() {
+        found.note_fields(item, mapping);
         match item::parse(item, mapping) {
             Ok(node) => found.nodes.push(node),
             Err((name, error)) => {
                 found.add_error(index, &error);
-                found.invalid.extend(name.map(Node::new));
+                found.invalid.extend(name.map(|name| Node::new(name).with_not_ready()));
             }
         }
     }

@@ -2,7 +2,7 @@ use cluster_sdk::{Completeness, serde_json::json};
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{text as text_of, with};
+use crate::testing::{check_config, text as text_of, with};
 
 fn mapping(options: Value) -> Mapping {
     let config = with(json!({ "path": "/nodes" }), options);
@@ -16,6 +16,7 @@ fn shown(text: &str, options: Value) -> Result<(Vec<String>, Option<String>), St
         let mut words = vec![node.name().to_string()];
         words.extend(node.addresses().map(str::to_owned));
         words.extend(node.attributes().map(|(key, value)| format!("{key}={value}")));
+        words.extend((!node.is_ready()).then(|| "(not ready)".to_owned()));
         words.join(" ")
     };
     Ok((found.nodes.iter().map(node).collect(), found.item_errors().as_ref().map(text_of)))
@@ -107,11 +108,83 @@ fn maps_fields_of_third_party_json() {
         json!({ "pointer": "/a/b", "name_template": "{/c/d}" }),
         &["x@h"],
     );
-    check(r#"["10.0.0.7"]"#, json!({ "name_template": "app@{value}", "port": 9000 }), &["app@10.0.0.7"]);
-    check(r#"[{ "name": "a@h", "address": "h" }]"#, json!({ "port": 9000 }), &["a@h h:9000"]);
+    check(r#"["10.0.0.7"]"#, json!({ "name_template": "app@{value}" }), &["app@10.0.0.7"]);
 }
 
-/// The list is then partial, so no node is removed.
+#[test]
+fn the_port_applies_to_each_address_or_to_the_host_of_the_name() {
+    let port = || json!({ "port": 9000 });
+    check(r#"["a@h", "b@fd00::1"]"#, port(), &["a@h h:9000", "b@fd00::1 [fd00::1]:9000"]);
+    check("a@h\n", port(), &["a@h h:9000"]);
+    check(r#"[{ "name": "a@h", "p": "81" }]"#, json!({ "port": "p" }), &["a@h h:81"]);
+    check(
+        r#"[{ "name": "a@h", "addresses": ["i", "10.0.0.7:9100", "::1", "[::2]", "[::3]:9100"] }]"#,
+        port(),
+        &["a@h i:9000 10.0.0.7:9000 [::1]:9000 [::2]:9000 [::3]:9000"],
+    );
+}
+
+/// The items are shortened from `/v1/health/service` of Consul 1.7.3.
+#[test]
+fn reads_the_health_and_the_first_address_that_is_not_empty() {
+    let item = |port: u16, address: &str, statuses: &[&str]| {
+        let checks: Vec<_> = statuses.iter().map(|status| json!({ "Status": status })).collect();
+        json!({ "Node": { "Address": "h" }, "Service": { "Address": address, "Port": port }, "Checks": checks })
+    };
+    let items =
+        [item(1, "", &["passing", "warning"]), item(2, "own", &["passing", "critical"]), item(3, "", &[])];
+    for field in ["Checks.*.Status", "/Checks/*/Status"] {
+        let options = json!({
+            "name_template": "{Service.Port}@{Service.Address|Node.Address}",
+            "ready": { field: ["passing", "warning"] },
+        });
+        check(&json!(items).to_string(), options, &["1@h", "2@own (not ready)", "3@h"]);
+    }
+}
+
+#[test]
+fn a_node_is_ready_if_all_fields_have_their_values() {
+    let items = r#"[{ "name": "a@h", "up": true, "codes": [200] }, { "name": "b@h", "up": null, "codes": null },
+                    { "name": "c@h", "up": true, "codes": ["200", 503] }]"#;
+    let options = json!({ "ready": { "up": true, "codes.*": 200 } });
+    check(items, options, &["a@h", "b@h (not ready)", "c@h (not ready)"]);
+    let items = r#"[{ "name": "a@h", "ready": true }, { "name": "b@h", "ready": false }]"#;
+    check(items, json!({}), &["a@h", "b@h (not ready)"]);
+    for values in [json!([]), json!({ "Status": "running" })] {
+        let options = json!({ "path": "/nodes", "ready": { "State": values } });
+        check_config::<crate::File>(
+            options,
+            &["ready.State: is not a value or a list of values; write a field"],
+        );
+    }
+}
+
+#[test]
+fn no_option_is_ignored() {
+    let options = json!({ "name_template": "app@{value}", "addresses": ["value"] });
+    check("10.0.0.7", options, &["app@10.0.0.7 10.0.0.7"]);
+    check_error("a@h", json!({ "port": "p" }), "line 1: no value for `p`, which the option port requires");
+    check_error(
+        "a@h",
+        json!({ "ready": { "up": true } }),
+        "line 1: no value for `up`, which the option ready",
+    );
+    check_error("", json!({ "pointer": "/items" }), "invalid JSON: EOF");
+    check_error(
+        r#"{ "nodes": [], "partial": "true" }"#,
+        json!({}),
+        "partial: expected a boolean, found a string",
+    );
+
+    let mapping = mapping(json!({ "addresses": ["Adress"], "attributes": { "zone": "Zone" } }));
+    let page = |text: &str| parse(text.as_bytes(), &mapping).unwrap();
+    let mut nodes = page("[]");
+    assert_eq!(nodes.note(), None);
+    nodes.extend(page(r#"[{ "name": "a@h", "Address": "h", "Zone": "z" }, "b@h"]"#));
+    nodes.extend(page(r#"["c@h"]"#));
+    assert_eq!(nodes.note().unwrap().message(), "no item has the field `Adress`");
+}
+
 #[test]
 fn skips_invalid_items_and_reports_them() {
     for (item, options, reason) in [
@@ -133,13 +206,25 @@ fn skips_invalid_items_and_reports_them() {
         (
             r#"{ "name": "b@h", "port": 70000 }"#,
             json!({ "port": "port" }),
-            "port: expected a port, found a number",
+            "port: 70000 is not a port from 1",
         ),
+        (r#"{ "name": "b@h", "port": 0 }"#, json!({ "port": "port" }), "port: 0 is not a port from 1"),
+        (r#"{ "name": "b@h" }"#, json!({ "port": "port" }), "no value for `port`, which the option port"),
+        (
+            r#"{ "name": "b@h" }"#,
+            json!({ "ready": { "port": 1 } }),
+            "no value for `port`, which the option ready",
+        ),
+        (
+            r#"{ "name": "b@h", "port": [1] }"#,
+            json!({ "ready": { "port": 1 } }),
+            "port: expected a string, a",
+        ),
+        (r#"{ "name": "b@h", "ready": "no" }"#, json!({}), "ready: expected a boolean, found a string"),
         (r#"{ "ip": "" }"#, json!({ "name_template": "app@{ip}" }), "no value for `ip`"),
     ] {
-        let item = format!(r#"[{item}, {{ "name": "a@h", "ip": "h" }}]"#);
-        let item =
-            if options.get("name_template").is_some() { item } else { item.replace(r#", "ip": "h""#, "") };
+        let fields = if options == json!({}) { "" } else { r#", "ip": "h", "port": 1"# };
+        let item = format!(r#"[{item}, {{ "name": "a@h"{fields} }}]"#);
         let (nodes, errors) = shown(&item, options).unwrap();
         let errors = errors.unwrap();
         assert!(nodes.len() == 1 && errors.starts_with(&format!("item 1: {reason}")), "{nodes:?} {errors}");
@@ -234,6 +319,9 @@ fn any_mapping() -> impl Strategy<Value = Mapping> {
         addresses: field.map(|field| vec![field.parse().unwrap()]),
         port: field.filter(|_| is_port).map(|field| Port::Field(field.parse().unwrap())),
         attributes: field.map(|field| [("x".to_owned(), field.parse().unwrap())].into()),
+        ready: field
+            .filter(|_| !is_port)
+            .and_then(|field| serde_json::from_value(json!({ format!("{field}.*.a"): 1 })).ok()),
         pointer: None,
     })
 }

@@ -32,6 +32,7 @@ struct NodeJson<'a> {
     attributes: BTreeMap<String, String>,
     incarnation: Option<u64>,
     leaving: bool,
+    ready: bool,
 }
 
 pub(super) fn json(
@@ -70,10 +71,11 @@ pub(super) fn text(view: &Discovered, result: &ProbeResult, out: &mut dyn Write)
     let mut table = Table::new(["NAME", "ADDRESSES", "INCARNATION", "ATTRIBUTES"]);
     for node in view.nodes.values() {
         let leaving = if node.is_leaving() { " (leaving)" } else { "" };
+        let not_ready = if node.is_ready() { "" } else { " (not ready)" };
         let addresses: Vec<_> = node.addresses().collect();
         let incarnation = node.incarnation().map(|incarnation| incarnation.to_string()).unwrap_or_default();
         table.row([
-            Cell::from(format!("{}{leaving}", node.name())),
+            Cell::from(format!("{}{leaving}{not_ready}", node.name())),
             plain(&addresses.join(" ")).into(),
             incarnation.into(),
             plain(&pairs(node.attribute_map())).into(),
@@ -103,6 +105,7 @@ impl<'a> NodeJson<'a> {
             attributes: node.attribute_map(),
             incarnation: node.incarnation(),
             leaving: node.is_leaving(),
+            ready: node.is_ready(),
         }
     }
 }
