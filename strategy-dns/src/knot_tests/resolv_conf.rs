@@ -49,7 +49,8 @@ fn tries_a_name_with_a_dot_before_the_search_list() {
 /// libcluster 3.5.0 finds the nodes in all these cases. For the first, see kubernetes-sigs/kind#1860.
 #[test]
 fn a_search_domain_hides_no_name() {
-    let behaviours: [(fn(&mut Message), &str); 4] = [
+    type Behaviour = fn(&mut Message);
+    let behaviours: [(Behaviour, &str); 4] = [
         (|_| {}, ""),
         (|answer| fail(answer, ResponseCode::ServFail), "SERVFAIL"),
         (|answer| fail(answer, ResponseCode::Refused), "REFUSED"),

@@ -1,5 +1,5 @@
 //! Tests with the controllers of Kubernetes 1.34.3, which write the EndpointSlices and Endpoints of a Deployment, and
-//! with CoreDNS 1.8.4, which serves their records. No kubelet runs, so the tests set the status of the pods.
+//! with `coredns` 1.8.4, which serves their records. No kubelet runs, so the tests set the status of the pods.
 
 use std::{cell::Cell, fs, path::PathBuf};
 

@@ -6,7 +6,7 @@
 //!     └───────► TestTopology (the strategy in a test host) ─────────────────►
 //! ```
 //!
-//! Each scenario is a test `fake::NAME` and a test `real::NAME`. `controllers` adds the controller manager and CoreDNS.
+//! Each scenario is a test `fake::NAME` and a test `real::NAME`. `controllers` adds the controller manager and DNS.
 #![cfg(test)]
 
 mod certificates;
