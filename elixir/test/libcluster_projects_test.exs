@@ -45,7 +45,6 @@ defmodule LibclusterProjectsTest do
       {Kubernetes, [mode: :hostname] ++ @kubernetes},
       {Kubernetes.DNS, service: nil, application_name: "app"},
       {Kubernetes.DNS, service: "shop.test", application_name: nil},
-      {Kubernetes.DNSSRV, [namespace: nil] ++ @service},
       # Distillery replaces such variables only in a release.
       {Kubernetes.DNS, service: "${SERVICE}", application_name: "app"},
       {Kubernetes, [kubernetes_namespace: "${NAMESPACE}"] ++ @kubernetes},

@@ -13,6 +13,6 @@ defmodule ClusterHost.Strategy do
   @doc false
   def start_link([%{topology: topology, config: config} = state]) do
     functions = state |> Map.take([:connect, :disconnect, :list_nodes]) |> Map.to_list()
-    ClusterHost.start_link(topologies: [{topology, functions ++ config}])
+    ClusterHost.start_link(topologies: [{topology, config ++ functions}])
   end
 end
