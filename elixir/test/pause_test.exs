@@ -13,6 +13,8 @@ defmodule PauseTest do
     start = &start_clustered(&1, options, arguments: ~w(-kernel net_ticktime 8))
     [paused | healthy] = nodes = Enum.map(first, start)
     wait_for_cluster(nodes)
+    # While `global` exchanges names with new nodes, its own messages connect a node that continues.
+    for node <- nodes, do: :ok = call(node, :global, :sync, [])
     Enum.each(healthy, &follow/1)
 
     {_, 0} = System.cmd("kill", ["-STOP", "#{paused.pid}"])
