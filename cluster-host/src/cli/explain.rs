@@ -9,7 +9,7 @@ use std::{
 use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
-    Attempt, ConnectionDetails, ConnectionState, Explanation, Member, MemberState, NodeName, Reason,
+    Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
     ReportDetails,
 };
 
@@ -66,7 +66,8 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
         writeln!(out)?;
     } else {
         let known: Explanation = response.json()?;
-        print(out, &known, clock::now().wall, Colour::of_stdout())?;
+        let topologies = client.topologies().await?.topologies;
+        print(out, (&known, &topologies), clock::now().wall, Colour::of_stdout())?;
         if known.member.is_none() {
             writeln!(out)?;
             print_topologies_of_unknown(out, &client, &args.node).await?;
@@ -86,7 +87,7 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
     let mut text = Vec::new();
     // Writing to memory cannot fail.
     if let Some(known) = &known {
-        drop(print(&mut text, known, now, Colour::Never));
+        drop(print(&mut text, (known, &host.topologies()), now, Colour::Never));
     }
     if known.is_none_or(|known| known.member.is_none()) {
         let members: Vec<_> = host.members().members.values().cloned().collect();
@@ -160,11 +161,19 @@ pub(super) fn nearest<'a>(name: &str, members: impl Iterator<Item = &'a str>) ->
 
 pub(super) fn print(
     out: &mut dyn Write,
-    known: &Explanation,
+    (known, topologies): (&Explanation, &[Topology]),
     now: SystemTime,
     colour: Colour,
 ) -> io::Result<()> {
     writeln!(out, "{}", colour.bold(&plain(&summary(known, now))))?;
+    for Topology { name, status, .. } in topologies {
+        if status.health != Health::Running && known.reported_by.iter().any(|report| report.topology == *name)
+        {
+            let reason = status.reason.as_ref().map(|reason| format!(": {}", headline(reason.message())));
+            let (health, long, reason) = (status.health, age(status.since, now), reason.unwrap_or_default());
+            writeln!(out, "Its topology {name} has been {health} for {long}{}", plain(&reason))?;
+        }
+    }
     if let Some(member) = &known.member {
         writeln!(
             out,

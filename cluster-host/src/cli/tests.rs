@@ -149,6 +149,7 @@ fn explanation_begins_with_a_summary() {
     let known = explanation("n1@10.0.0.7");
     expect![[r#"
         n1@10.0.0.7 has been down for 58s: connection lost: "peer" reset; next attempt in 12s.
+        Its topology gossip has been degraded for 55s: no route to host
 
           state        down since 2026-01-01T00:00:01Z (58s)
           incarnation  17
@@ -167,7 +168,7 @@ fn explanation_begins_with_a_summary() {
               58s ago  failed: connection refused
               59s ago  succeeded
     "#]]
-    .assert_eq(&printed(|out| explain::print(out, &known, now(), Colour::Never)));
+    .assert_eq(&printed(|out| explain::print(out, (&known, &[topology()]), now(), Colour::Never)));
 }
 
 #[test]
@@ -176,7 +177,7 @@ fn summary_has_the_state_the_reason_and_the_next_attempt() {
     let summary = |change: &dyn Fn(&mut Explanation)| {
         let mut known = full.clone();
         change(&mut known);
-        let text = printed(|out| explain::print(out, &known, now(), Colour::Never));
+        let text = printed(|out| explain::print(out, (&known, &[]), now(), Colour::Never));
         text.lines().next().unwrap().to_owned() + "\n"
     };
     let set = |known: &mut Explanation, state, connection| {
