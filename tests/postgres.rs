@@ -1,11 +1,15 @@
 //! Hosts whose nodes meet in a real database, which is stopped, frozen and killed.
 
+#[path = "postgres/connection_strings.rs"]
+mod connection_strings;
 #[path = "postgres/redis.rs"]
 mod redis;
 // The tests of the crate use the same server.
 #[path = "../strategy-postgres/tests/suite/server.rs"]
 #[expect(dead_code, reason = "the tests of the crate use more of it")]
 mod server;
+#[path = "postgres/states.rs"]
+mod states;
 
 use std::{fs, net::TcpListener, thread, time::Duration};
 
@@ -127,6 +131,38 @@ fn long_outages<S: Store>(start_server: fn() -> S, plugin: &str) {
         scope.spawn(|| run(S::freeze, "did not answer within 5 s"));
         scope.spawn(|| run(S::kill, "Connection refused"));
     });
+}
+
+/// Starts a daemon without `[node]`.
+fn start_observer(plugins: &Plugins, config: &str) -> Host {
+    let config = format!("[topologies.t]\nconnect = \"none\"\n{config}\n");
+    Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
+}
+
+/// Waits until a host has had the time to detect a silent node.
+fn wait_for_silence(host: &Host, seconds: u64) {
+    let begin = now();
+    host.wait_for("silent nodes to be noticed", || (begin.elapsed().as_secs() >= seconds).then_some(()));
+}
+
+/// As with `gossip`: the later process is the member, and the earlier one shows the conflict.
+fn two_processes_with_one_name(config: &str, plugin: &str) {
+    let (plugins, name) = (Plugins::with(&[plugin]), "twin@127.0.0.1");
+    let (observer, earlier) = (start_observer(&plugins, config), start(&plugins, config, name));
+    observer.wait_up(&[name]);
+    let first = observer.view().incarnation(name);
+    let _later = start(&plugins, config, name);
+    observer.wait("the later start", |view| view.incarnation(name) > first && view.up().contains(name));
+    let downs = observer.view().count("node_down");
+    let lists = observer.counter("t", "lists");
+    observer.wait_for("more lists", || (observer.counter("t", "lists") > lists + 3).then_some(()));
+    assert_eq!(observer.view().count("node_down"), downs);
+    earlier.wait_health("t", "degraded", &["another process uses the name twin@127.0.0.1"]);
+    earlier.terminate();
+    let lists = observer.counter("t", "lists");
+    observer.wait_for("another list", || (observer.counter("t", "lists") > lists + 1).then_some(()));
+    let view = observer.view();
+    assert_eq!((view.state(name), view.count("node_down")), (Some("up"), downs), "{view}");
 }
 
 fn postgres_outage(fail: fn(&mut Postgres), reason: &str) {

@@ -91,7 +91,8 @@ pub mod tls;
 
 pub use anyhow::{self, Error, Result};
 pub use cluster_core::{
-    Backoff, Changes, Completeness, NameError, Node, NodeError, NodeList, NodeName, Now, Reason, Report, View,
+    Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, Node, NodeError, NodeList, NodeName, Now,
+    Reason, Report, View,
 };
 pub use schemars;
 pub use serde;

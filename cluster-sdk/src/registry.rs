@@ -19,10 +19,12 @@ use crate::{config::ConfigError, local::LocalNode};
 ///
 /// - It announces the local node at an [interval](Registry::interval) that varies, and when the node changes.
 /// - If an operation fails, or takes longer than 5 s, it drops the connection. It connects again with growing
-///   delays of at most one interval.
+///   delays of at most one interval. A single error, such as the end of an idle connection, is no outage.
 /// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
 /// - A node whose entry expires is silent, as if its heartbeats had ended. A node that leaves is removed
 ///   immediately.
+/// - An invalid entry is skipped. The topology shows the reason.
+/// - If two processes use one name, the later one is the member. The topology of the other shows the conflict.
 /// - `cluster-host discover` and `doctor` only read.
 ///
 /// ```
@@ -54,9 +56,10 @@ use crate::{config::ConfigError, local::LocalNode};
 ///         Ok(())
 ///     }
 ///
-///     async fn list(&mut self) -> Result<Vec<Node>> {
+///     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
 ///         let store = STORE.lock().unwrap();
-///         Ok(store.values().filter(|entry| entry.1 > Instant::now()).map(|entry| entry.0.clone()).collect())
+///         let entries = store.values().filter(|(_, expiry)| *expiry > Instant::now());
+///         Ok(entries.map(|(node, _)| Ok(node.clone())).collect())
 ///     }
 /// }
 /// cluster_sdk::plugin!(registries: [Memory]);
@@ -96,8 +99,8 @@ pub trait Registry: Sized + 'static {
     fn connect(config: &Self::Config, cluster: &str) -> impl Future<Output = Result<Self>>;
 
     /// Writes the entry of a node, or renews it. The entry expires after `ttl`, by the clock of the store.
-    /// Write all of the node: it implements `Serialize`. If the store has an entry of the same name and a
-    /// greater [incarnation](Node::incarnation), keep that one if you can.
+    /// Write all of the node: it implements `Serialize`. If the store has an entry of the same name with a
+    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or is leaving.
     ///
     /// # Errors
     /// Any error that prevents it.
@@ -112,11 +115,13 @@ pub trait Registry: Sized + 'static {
         async move { self.announce(&node.clone().with_leaving(), ttl).await }
     }
 
-    /// Returns all entries that have not expired.
+    /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list, and
+    /// names its key.
     ///
     /// # Errors
-    /// Any error that prevents it. Do not return an empty list instead.
-    fn list(&mut self) -> impl Future<Output = Result<Vec<Node>>>;
+    /// Any error that prevents it. Do not return an empty list instead. Also return an error if no living node
+    /// has an entry and the store refuses writes: a daemon without a node has no other way to notice that outage.
+    fn list(&mut self) -> impl Future<Output = Result<Vec<Result<Node>>>>;
 
     /// Waits until an entry may have changed, if the store can notify. The list is then read immediately.
     /// Otherwise, a change is found after one interval. The future is often dropped and created again, and

@@ -10,8 +10,6 @@
 //! assert_eq!(error.to_string(), "\"/does/not/exist\" cannot be read: No such file or directory (os error 2)");
 //! ```
 
-mod verifier;
-
 use std::{
     fmt,
     fs::File,
@@ -24,13 +22,12 @@ pub use rustls;
 use rustls::{
     AlertDescription as Alert, CertificateError as Certificate, ClientConfig, ConfigBuilder, RootCertStore,
     WantsVerifier,
-    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
+    client::{WantsClientCert, danger::ServerCertVerifier},
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 use rustls_platform_verifier::Verifier;
-
-use self::verifier::LenientVerifier;
 
 /// Maximum size of a file for TLS.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -44,20 +41,6 @@ pub struct TlsOptions {
     pub client_cert: Option<PathBuf>,
     /// PEM file with the private key of `client_cert`.
     pub client_key: Option<PathBuf>,
-    /// Checks of the server certificate.
-    pub verification: Verification,
-}
-
-/// Checks of a server certificate.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Verification {
-    /// A known CA has signed it for the name of the server.
-    #[default]
-    Full,
-    /// A known CA has signed it, for any name.
-    Authority,
-    /// Nothing. Only eavesdroppers that do not change the traffic are kept out.
-    None,
 }
 
 /// Error: a TLS configuration cannot be created.
@@ -81,7 +64,6 @@ pub(crate) struct TlsFiles {
     ca: Option<PemFile>,
     /// Client certificate and its key.
     client: Option<(PemFile, PemFile)>,
-    verification: Verification,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -99,13 +81,33 @@ impl TlsOptions {
         self.read()?.config()
     }
 
+    /// Like [`TlsOptions::client_config`], for protocols with their own rules for the certificate of the server.
+    ///
+    /// # Errors
+    /// [`TlsError`] if a file or its content is not valid.
+    pub fn client_config_with(
+        &self,
+        verifier: Arc<dyn ServerCertVerifier>,
+    ) -> Result<ClientConfig, TlsError> {
+        let builder = builder(&Arc::new(ring::default_provider()))?;
+        self.read()?.with_client(builder.dangerous().with_custom_certificate_verifier(verifier))
+    }
+
+    /// Returns the certificates in `ca_file`, or `None` without that option.
+    ///
+    /// # Errors
+    /// [`TlsError`] if the file is not valid, or has no certificate.
+    pub fn ca_certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
+        self.ca_file.as_deref().map(|path| PemFile::read(path)?.certificates()).transpose()
+    }
+
     pub(crate) fn read(&self) -> Result<TlsFiles, TlsError> {
         let ca = self.ca_file.as_deref().map(PemFile::read).transpose()?;
         let client = match (&self.client_cert, &self.client_key) {
             (Some(cert), Some(key)) => Some((PemFile::read(cert)?, PemFile::read(key)?)),
             _ => None,
         };
-        Ok(TlsFiles { ca, client, verification: self.verification })
+        Ok(TlsFiles { ca, client })
     }
 }
 
@@ -113,38 +115,28 @@ impl TlsFiles {
     pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
         let provider = Arc::new(ring::default_provider());
         let builder = builder(&provider)?;
-        let builder = match (self.verification, &self.ca) {
-            (Verification::Full, Some(ca)) => builder.with_root_certificates(ca.root_certificates()?),
-            (Verification::Full, None) => {
+        self.with_client(match &self.ca {
+            Some(ca) => builder.with_root_certificates(ca.root_certificates()?),
+            None => {
                 let verifier = Verifier::new(provider).map_err(TlsError::NoAuthorities)?;
                 builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
             }
-            (Verification::Authority, ca) => {
-                let authority: Arc<dyn ServerCertVerifier> = match ca {
-                    Some(ca) => {
-                        let roots = Arc::new(ca.root_certificates()?);
-                        let verifier =
-                            WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-                        verifier.build().map_err(|err| ca.invalid(&err))?
-                    }
-                    None => Arc::new(Verifier::new(Arc::clone(&provider)).map_err(TlsError::NoAuthorities)?),
-                };
-                let verifier = LenientVerifier::new(Some(authority), &provider);
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-            }
-            (Verification::None, _) => {
-                let verifier = LenientVerifier::new(None, &provider);
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-            }
-        };
+        })
+    }
+
+    fn with_client(
+        &self,
+        builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+    ) -> Result<ClientConfig, TlsError> {
         let Some((cert, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
-        let chain = CertificateDer::pem_slice_iter(&cert.content)
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|err| cert.invalid(&err))?;
         let secret = PrivateKeyDer::from_pem_slice(&key.content).map_err(|err| key.invalid(&err))?;
-        builder
-            .with_client_auth_cert(chain, secret)
-            .map_err(|err| cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)))
+        let secret = ring::sign::any_supported_type(&secret).map_err(|err| key.invalid(&err))?;
+        let client = CertifiedKey::new(cert.certificates()?, secret);
+        // Only the server judges the certificate: rustls cannot parse X.509 version 1, which many servers accept.
+        if let Err(err @ rustls::Error::InconsistentKeys(_)) = client.keys_match() {
+            return Err(cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)));
+        }
+        Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client))))
     }
 }
 
@@ -198,11 +190,20 @@ impl PemFile {
 
     fn root_certificates(&self) -> Result<RootCertStore, TlsError> {
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(&self.content) {
-            let certificate = certificate.map_err(|err| self.invalid(&err))?;
+        for certificate in self.certificates()? {
             roots.add(certificate).map_err(|err| self.invalid(&err))?;
         }
-        if roots.is_empty() { Err(self.invalid(&"it contains no certificate")) } else { Ok(roots) }
+        Ok(roots)
+    }
+
+    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let certificates = CertificateDer::pem_slice_iter(&self.content).collect::<Result<Vec<_>, _>>();
+        let certificates = certificates.map_err(|err| self.invalid(&err))?;
+        if certificates.is_empty() {
+            Err(self.invalid(&"it contains no certificate"))
+        } else {
+            Ok(certificates)
+        }
     }
 
     /// The errors of the PEM parser do not contain the content.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    LocalNode, Node, Registry, Report, Result, StopReason,
+    LocalNode, Node, Registry, Report, Result, StopReason, View,
     anyhow::bail,
     schemars::JsonSchema,
     serde::Deserialize,
@@ -76,10 +76,10 @@ impl Registry for Memory {
         self.answer(write).await
     }
 
-    async fn list(&mut self) -> Result<Vec<Node>> {
+    async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         let read = |store: &mut Store| {
             store.lists += 1;
-            store.entries.values().cloned().collect()
+            store.entries.values().cloned().map(Ok).collect()
         };
         self.answer(read).await
     }
@@ -114,7 +114,7 @@ fn names(report: &Report) -> Vec<String> {
     nodes.iter().map(|node| node.to_name().unwrap().to_string()).collect()
 }
 
-/// While the store fails or hangs, the nodes are reported at least every two seconds.
+/// While the store fails or hangs, no report pretends that a node was seen, and the last one has no time to live.
 #[test]
 fn an_outage_is_reported_and_silences_no_node() {
     for (name, mode, reason) in [
@@ -126,15 +126,30 @@ fn an_outage_is_reported_and_silences_no_node() {
         change(name, |store| store.mode = mode);
         let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
         assert_eq!(status.reason.unwrap().message(), reason);
-        let _before = host.reports();
-        for _ in 0..60 {
-            host.run_for(Duration::from_secs(2)).unwrap();
-            let reports = host.reports();
-            assert!(reports.iter().any(|report| names(report).contains(&"b@h".to_owned())), "{reports:?}");
-        }
+        host.run_for(Duration::from_secs(1)).unwrap();
+        assert_eq!(host.reports().last(), Some(&Report::Reset(View::partial([]))));
+        host.run_for(Duration::from_secs(120)).unwrap();
+        assert_eq!(host.reports(), []);
         change(name, |store| store.mode = Mode::Works);
         host.wait_for_status(|status| status.reason.is_none()).unwrap();
         assert_eq!(change(name, |store| store.clusters[0].clone()), "test");
+    }
+}
+
+#[test]
+fn an_invalid_node_is_skipped() {
+    let node = || Node::try_new("bad@h").unwrap();
+    let invalid = [
+        node().attribute("", "no key"),
+        node().attribute("large", &"x".repeat(20_000)),
+        (0..200).fold(node(), |node, _| node.address("h:1")),
+    ];
+    for (name, node) in ["key", "size", "count"].into_iter().zip(invalid) {
+        change(name, |store| store.entries.insert("bad@h".to_owned(), node));
+        let host = start(name, &TestOptions::with_fake_clock());
+        assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
+        let note = host.wait_for_status(|status| status.reason.is_some()).unwrap().reason.unwrap();
+        assert!(note.message().contains("entries skipped: bad@h: "), "{note}");
     }
 }
 

@@ -2,27 +2,55 @@
 
 use std::{collections::BTreeMap, future::poll_fn, time::Duration};
 
-use cluster_sdk::{NodeName, Reason, Result};
+use cluster_sdk::{NodeName, Reason, Result, tls::rustls::ClientConfig};
+use futures_util::{StreamExt as _, future::join3, stream::FuturesUnordered};
 use tokio::{
     sync::watch,
     task::spawn_local,
     time::{Instant, timeout},
 };
-use tokio_postgres::{AsyncMessage, Client, Notification, config::Host};
+use tokio_postgres::{
+    AsyncMessage, Client, Error, Notification, Row, Socket, config,
+    tls::MakeTlsConnect,
+    types::{ToSql, Type},
+};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::{error, options::Settings};
+use crate::{
+    error,
+    options::SslMode,
+    settings::{Server, Settings},
+    verifier,
+};
 
 /// Time after which a node of `libcluster_postgres` is gone: three of its heartbeats.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(15);
 /// Maximum number of nodes of `libcluster_postgres`.
 const HEARTBEATS_MAX: usize = 10_000;
-/// Time limit for closing a connection, and for cancelling its query.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after which the next host is tried, while the attempts with earlier hosts continue.
+const NEXT_HOST_AFTER: Duration = Duration::from_secs(1);
+
+/// Begins a transaction that the settings of the server, the database and the role do not change. `SET LOCAL` does not
+/// reach other clients of PgBouncer.
+///
+/// - Stricter isolation fails if two nodes write at the same time.
+/// - The time limits are a little longer than that of the SDK. They end a query whose client is gone.
+/// - A commit would wait indefinitely for a synchronous standby that is down. A lost heartbeat is repeated anyway.
+/// - A policy that hides rows is an error, not an empty list.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
+    SET LOCAL statement_timeout = '6s';
+    SET LOCAL idle_in_transaction_session_timeout = '6s';
+    SET LOCAL lock_timeout = 0;
+    SET LOCAL synchronous_commit = off;
+    SET LOCAL row_security = off;
+    SET LOCAL search_path = pg_catalog";
+
+pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
+type Driver = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(crate) client: Client,
+    client: Client,
     received: watch::Receiver<Received>,
 }
 
@@ -37,8 +65,7 @@ struct Received {
     end: Option<Reason>,
 }
 
-/// Channels on which notifications arrive.
-#[derive(Debug)]
+/// Channels on which notifications arrive. It has no `Debug`, because the name for heartbeats is a secret.
 pub(crate) struct Channels {
     /// Channel for changes of the table. The payload is the name of the cluster.
     pub(crate) changes: String,
@@ -48,19 +75,14 @@ pub(crate) struct Channels {
 }
 
 impl Connection {
-    pub(crate) async fn open(settings: Settings, channels: Channels) -> Result<Self> {
-        let Settings { config, tls } = settings;
-        let doing = format!("connecting to PostgreSQL at {}", hosts(&config));
-        let tls = MakeRustlsConnect::new(tls.client_config()?);
-        let (client, mut connection) =
-            config.connect(tls.clone()).await.map_err(|err| error::reason(&doing, &err))?;
+    pub(crate) async fn open(settings: &Settings, channels: Channels) -> Result<Self> {
+        let (client, mut connection) = connect_any(settings).await?;
         let (sender, received) = watch::channel(Received::default());
-        let cancel_token = client.cancel_token();
         spawn_local(async move {
             loop {
                 let message = tokio::select! {
                     message = poll_fn(|cx| connection.poll_message(cx)) => message,
-                    () = sender.closed() => break,
+                    () = sender.closed() => return,
                 };
                 let end = match message {
                     Some(Ok(AsyncMessage::Notification(notification))) => {
@@ -73,13 +95,25 @@ impl Connection {
                 };
                 return sender.send_modify(|received| received.end = Some(end));
             }
-            // The client was dropped. A query that still runs would occupy a connection of the server indefinitely.
-            if timeout(CLOSE_TIMEOUT, &mut connection).await.is_err() {
-                let result = timeout(CLOSE_TIMEOUT, cancel_token.cancel_query(tls)).await;
-                tracing::debug!(?result, "query cancelled");
-            }
         });
         Ok(Self { client, received })
+    }
+
+    /// Runs one statement in its own transaction, in one round trip.
+    pub(crate) async fn query(
+        &self,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Error> {
+        let client = &self.client;
+        // The requests are sent in the order of their first poll. After an error, `COMMIT` rolls back.
+        let (begun, rows, committed) = join3(
+            client.batch_execute(BEGIN),
+            client.query_typed(statement, parameters),
+            client.batch_execute("COMMIT"),
+        )
+        .await;
+        begun.and(rows).and_then(|rows| committed.map(|()| rows))
     }
 
     /// Waits for a notification that was not counted by [`Connection::changes`].
@@ -130,10 +164,47 @@ impl Received {
     }
 }
 
-fn hosts(config: &tokio_postgres::Config) -> String {
-    let hosts = config.get_hosts().iter().map(|host| match host {
-        Host::Tcp(host) => host.clone(),
-        Host::Unix(path) => path.display().to_string(),
-    });
-    hosts.collect::<Vec<_>>().join(", ")
+/// Connects to the first host that accepts. A frozen host delays the next one only briefly.
+async fn connect_any(settings: &Settings) -> Result<(Client, Driver)> {
+    let tls = verifier::client_config(settings)?;
+    let (mut servers, mut attempts, mut reasons) =
+        (settings.servers.iter(), FuturesUnordered::new(), Vec::new());
+    loop {
+        attempts.extend(servers.next().map(|server| Box::pin(connect(server, settings.mode, &tls))));
+        match timeout(NEXT_HOST_AFTER, attempts.next()).await {
+            Ok(Some(Ok(connected))) => return Ok(connected),
+            Ok(Some(Err(failures))) => reasons.extend(failures),
+            Ok(None) => return Err(Reason::join(reasons).unwrap_or_else(|| "url has no host".into()).into()),
+            Err(_still_connecting) => {}
+        }
+    }
+}
+
+/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no TLS.
+async fn connect(
+    server: &Server,
+    mode: SslMode,
+    tls: &ClientConfig,
+) -> Result<(Client, Driver), Vec<Reason>> {
+    use config::SslMode::{Disable, Prefer, Require};
+    let attempts: &[_] = match mode {
+        _ if server.is_socket => &[(Disable, "")],
+        SslMode::Disable => &[(Disable, "")],
+        SslMode::Allow => &[(Disable, ""), (Require, " with TLS")],
+        SslMode::Prefer => &[(Prefer, ""), (Disable, " without TLS")],
+        SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull => &[(Require, "")],
+    };
+    let mut reasons = Vec::new();
+    for (negotiation, how) in attempts {
+        let mut config = server.config.clone();
+        let err = match config.ssl_mode(*negotiation).connect(MakeRustlsConnect::new(tls.clone())).await {
+            Ok(connected) => return Ok(connected),
+            Err(err) => err,
+        };
+        reasons.push(error::reason(&format!("connecting to PostgreSQL at {}{how}", server.name), &err));
+        if !error::depends_on_tls(&err) {
+            break;
+        }
+    }
+    Err(reasons)
 }

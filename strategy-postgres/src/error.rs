@@ -8,6 +8,9 @@ use cluster_sdk::{
 };
 use tokio_postgres::error::{Error, SqlState};
 
+pub(crate) const READ_ONLY_HELP: &str =
+    "name the primary server in url; if url names several, the strategy selects it";
+
 /// Returns the reason for an error while doing something, such as "connecting to PostgreSQL".
 pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
     let reason = match err.as_db_error() {
@@ -21,6 +24,13 @@ pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
     }
 }
 
+/// Whether the server may accept the connection with TLS if it was without, or the reverse.
+pub(crate) fn depends_on_tls(err: &Error) -> bool {
+    // PostgreSQL reports the first code if no line of pg_hba.conf matches, and PgBouncer the second.
+    let codes = [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION];
+    err.code().is_some_and(|code| codes.contains(code)) || tls_error(err).is_some()
+}
+
 fn help(err: &Error) -> Option<&'static str> {
     let help = match err.code() {
         Some(code) if *code == SqlState::INVALID_PASSWORD => "check the user in url, and the password",
@@ -31,9 +41,7 @@ fn help(err: &Error) -> Option<&'static str> {
         Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => {
             "create the table and grant the rights, as docs/postgres.md shows"
         }
-        Some(code) if *code == SqlState::READ_ONLY_SQL_TRANSACTION => {
-            "name the primary server in url; if url names several, the strategy selects it"
-        }
+        Some(code) if *code == SqlState::READ_ONLY_SQL_TRANSACTION => READ_ONLY_HELP,
         Some(code) if *code == SqlState::TOO_MANY_CONNECTIONS => {
             "raise max_connections of the server, or connect through PgBouncer"
         }

@@ -1,31 +1,35 @@
 //! The table as a store of the SDK.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    collections::BTreeMap,
+    mem,
+    time::{Duration, SystemTime},
 };
 
-use cluster_sdk::{ConfigError, LocalNode, Node, NodeName, Registry, Result, serde_json};
+use cluster_sdk::{
+    ConfigError, LocalNode, NODE_ENTRIES_MAX, Node, Reason, Registry, Result, Secret,
+    anyhow::{Context as _, bail},
+    serde_json,
+};
 use tokio::time::{Instant, sleep_until};
 use tokio_postgres::{
     Row,
     error::{Error, SqlState},
-    types::{ToSql, Type},
+    types::Type,
 };
 
 use crate::{
-    connection::{Channels, Connection},
+    connection::{Channels, Connection, Parameter},
     error,
     options::PostgresConfig,
-    table::TableName,
+    settings::Settings,
+    table::{IDENTIFIER_BYTES_MAX, TableName},
 };
 
 /// Time between two lists if notifications do not arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Average number of nodes that search for expired entries in one interval. If all did, the load would be quadratic.
 const SWEEPS_PER_INTERVAL: f64 = 8.0;
-/// Time before all entries.
-const BEGINNING: &str = "-infinity";
 
 /// Strategy `postgres`.
 #[derive(Debug)]
@@ -34,11 +38,14 @@ pub struct Postgres {
     table: TableName,
     cluster: String,
     /// Channel of `libcluster_postgres`.
-    channel: Option<String>,
-    /// Entries that have not expired, with the time of their last change here.
-    nodes: BTreeMap<NodeName, (Node, Instant)>,
+    channel: Option<Secret>,
+    /// Entries that have not expired, by the text in the column `name`.
+    entries: BTreeMap<String, Entry>,
     /// Time of the last list, by the clock of the database.
-    listed_until: String,
+    listed_until: Option<SystemTime>,
+    /// Number of lists that may read only changes, before one reads all entries. Only that one notices deleted rows. It
+    /// starts at the number of entries, so that the load stays linear.
+    partial_lists: usize,
     listed_at: Instant,
     /// Number of notifications before the last list.
     changes: u64,
@@ -47,18 +54,15 @@ pub struct Postgres {
     has_announced: bool,
 }
 
-/// Changed entry.
 #[derive(Debug)]
-struct Change {
-    node: Node,
-    is_alive: bool,
-    /// Whether the entry has expired, and no node has marked it yet. Its renewal would not count as a change.
-    is_overdue: bool,
-    /// Whether a notification must have arrived by now.
-    is_settled: bool,
+struct Entry {
+    /// The node, or why the row is invalid.
+    node: Result<Node, Reason>,
+    /// When this version of the entry was first read.
+    read_at: Instant,
+    /// When the entry of a node that left ends. No change of the table shows that.
+    ends_at: Option<Instant>,
 }
-
-type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 impl Registry for Postgres {
     const NAME: &'static str = "postgres";
@@ -69,35 +73,53 @@ impl Registry for Postgres {
     }
 
     fn validate(config: &PostgresConfig, _: &LocalNode) -> Vec<ConfigError> {
-        config.errors()
+        let mut errors = config.errors();
+        // A secret may exist only where the daemon runs.
+        if let Ok(url) = config.url.reveal()
+            && let Err(err) = Settings::new(config, &url)
+        {
+            errors.push(ConfigError::new("url", err.to_string()));
+        }
+        errors
     }
 
     async fn connect(config: &PostgresConfig, cluster: &str) -> Result<Self> {
         let cluster = config.cluster.as_deref().unwrap_or(cluster);
-        let (table, channel) = (config.table.clone(), config.channel_name.clone());
+        let url = config.url.reveal().context("reading url")?;
+        let mut settings = Settings::new(config, &url).context("url")?;
+        settings.read_passwords(config.password.as_ref())?;
+        let table = config.table.clone();
+        let mut channel =
+            config.channel_name.as_ref().map(Secret::reveal).transpose().context("reading channel_name")?;
+        if let Some(name) = &mut channel {
+            // `LISTEN` and `NOTIFY` cut a long name, but `pg_notify` refuses it.
+            name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
+        }
+        let changes = table.channel().to_owned();
         // libcluster_postgres sends to the lower case name, and listens to the exact one.
-        let channels =
-            [Some(table.to_string()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
-        let listen: String = channels
-            .iter()
-            .flatten()
-            .map(|name| format!("LISTEN \"{}\";", name.replace('"', "\"\"")))
-            .collect();
-        let channels =
-            Channels { changes: table.to_string(), cluster: cluster.to_owned(), heartbeats: channel.clone() };
-        let connection = Connection::open(config.settings()?, channels).await?;
-        // A standby server refuses to listen.
-        let is_notified = match connection.client.batch_execute(&listen).await {
-            Err(err) if err.as_db_error().is_none() => return Err(error::reason("LISTEN", &err).into()),
-            result => result.is_ok(),
-        };
+        let names =
+            [Some(changes.clone()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
+        let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
+        let connection = Connection::open(&settings, channels).await?;
+        let mut is_notified = true;
+        for name in names.iter().flatten() {
+            // A standby server refuses to listen.
+            is_notified &= match connection
+                .query(&format!("LISTEN \"{}\"", name.replace('"', "\"\"")), &[])
+                .await
+            {
+                Err(err) if err.as_db_error().is_none() => return Err(error::reason("LISTEN", &err).into()),
+                result => result.is_ok(),
+            };
+        }
         Ok(Self {
             connection,
             table,
             cluster: cluster.to_owned(),
-            channel,
-            nodes: BTreeMap::new(),
-            listed_until: BEGINNING.to_owned(),
+            channel: channel.map(Secret::inline),
+            entries: BTreeMap::new(),
+            listed_until: None,
+            partial_lists: 0,
             listed_at: Instant::now(),
             changes: 0,
             is_notified,
@@ -112,8 +134,7 @@ impl Registry for Postgres {
         let attributes = serde_json::to_string(&node.attribute_map())?;
         let state = if node.is_leaving() { "left" } else { "up" };
         let ttl = ttl.as_secs_f64() * 1_000.0;
-        let living = self.nodes.values().filter(|(node, _)| !node.is_leaving()).count();
-        let sweep_probability = SWEEPS_PER_INTERVAL / living.max(1) as f64;
+        let sweep_probability = SWEEPS_PER_INTERVAL / self.living().max(1) as f64;
         let parameters: [Parameter<'_>; 8] = [
             (&self.cluster, Type::TEXT),
             (&name, Type::TEXT),
@@ -125,67 +146,66 @@ impl Registry for Postgres {
             (&sweep_probability, Type::FLOAT8),
         ];
         let announce = self.table.announce();
-        let client = &self.connection.client;
-        let rows = match client.query_typed(&announce, &parameters).await {
+        let connection = &self.connection;
+        let rows = match connection.query(&announce, &parameters).await {
             Err(err) if is_missing(&err) => {
-                let created = client.batch_execute(&self.table.create()).await;
+                let created = connection.query(&self.table.create(), &[]).await;
                 created.map_err(|err| error::reason(&format!("creating the table {}", self.table), &err))?;
-                client.query_typed(&announce, &parameters).await
+                connection.query(&announce, &parameters).await
             }
             result => result,
         };
         let rows =
             rows.map_err(|err| error::reason(&format!("writing to the table {}", self.table), &err))?;
         if let Some(channel) = self.channel.as_ref().filter(|_| !node.is_leaving()) {
-            let parameters: [Parameter<'_>; 2] = [(channel, Type::TEXT), (&name, Type::TEXT)];
-            let notified = client.query_typed("SELECT pg_notify($1, $2)::text", &parameters).await;
+            let parameters: [Parameter<'_>; 2] = [(&channel.reveal()?, Type::TEXT), (&name, Type::TEXT)];
+            let notified = connection.query("SELECT pg_notify($1, $2)::text", &parameters).await;
             notified.map_err(|err| error::reason("NOTIFY", &err))?;
         }
         let is_new = rows.first().is_some_and(|row| row.get(0));
         if !self.has_announced {
-            let cleaned = client.query_typed(&self.table.clean(), &[(&self.cluster, Type::TEXT)]).await;
+            let cleaned = connection.query(&self.table.clean(), &[(&self.cluster, Type::TEXT)]).await;
             cleaned.map_err(|err| error::reason(&format!("deleting from the table {}", self.table), &err))?;
         } else if is_new {
             // The entries were deleted. No change shows that.
-            BEGINNING.clone_into(&mut self.listed_until);
+            self.partial_lists = 0;
         }
         self.has_announced = true;
         Ok(())
     }
 
-    async fn list(&mut self) -> Result<Vec<Node>> {
-        if !self.has_announced {
-            // Only heartbeats mark expired entries, and there may be no other node that sends heartbeats.
-            BEGINNING.clone_into(&mut self.listed_until);
-        }
+    async fn list(&mut self) -> Result<Vec<Result<Node>>> {
+        // Only heartbeats mark expired entries, and there may be no other node that sends heartbeats.
+        let is_complete = self.partial_lists == 0 || !self.has_announced;
         let changes = self.connection.changes();
-        let parameters: [Parameter<'_>; 2] = [(&self.cluster, Type::TEXT), (&self.listed_until, Type::TEXT)];
-        let rows = match self.connection.client.query_typed(&self.table.list(), &parameters).await {
+        let parameters: [Parameter<'_>; 3] = [
+            (&self.cluster, Type::TEXT),
+            (&self.listed_until, Type::TIMESTAMPTZ),
+            (&is_complete, Type::BOOL),
+        ];
+        let reading = format!("reading the table {}", self.table);
+        let rows = match self.connection.query(&self.table.list(), &parameters).await {
             // The first node that announces itself creates the table.
-            Err(err) if is_missing(&err) => {
-                BEGINNING.clone_into(&mut self.listed_until);
-                Vec::new()
-            }
-            result => {
-                result.map_err(|err| error::reason(&format!("reading the table {}", self.table), &err))?
-            }
+            Err(err) if is_missing(&err) => Vec::new(),
+            result => result.map_err(|err| error::reason(&reading, &err))?,
         };
-        let is_first = self.listed_until == BEGINNING;
-        if is_first {
-            let names: BTreeSet<&str> = rows.iter().filter_map(|row| row.get(1)).collect();
-            self.nodes.retain(|name, _| names.contains(name.as_str()));
-        }
         self.listed_at = Instant::now();
-        let (mut is_surprised, mut has_overdue) = (false, false);
-        for change in rows.iter().filter_map(Change::from_row) {
-            has_overdue |= change.is_overdue;
-            is_surprised |= self.apply(change);
+        let (is_surprised, has_overdue) =
+            self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
+        // The renewal of an overdue entry would not count as a change.
+        self.partial_lists = match self.partial_lists.checked_sub(1) {
+            _ if has_overdue || rows.is_empty() => 0,
+            Some(lists) if !is_complete => lists,
+            _ => self.entries.len(),
+        };
+        if let Some(row) = rows.first() {
+            self.listed_until = Some(row.try_get("now")?);
+            if has_overdue && self.living() == 0 && row.try_get("is_read_only")? {
+                let reason = Reason::new("all entries have expired, and the database is read-only");
+                return Err(reason.with_help(error::READ_ONLY_HELP).into());
+            }
         }
-        // Overdue entries are read again until they are renewed or marked.
-        if let Some(row) = rows.first().filter(|_| !has_overdue) {
-            self.listed_until = row.get(0);
-        }
-        if is_surprised && !is_first && self.is_notified && changes == self.changes {
+        if is_surprised && self.is_notified && changes == self.changes {
             tracing::info!("notifications of PostgreSQL do not arrive: the table is read every second");
             self.is_notified = false;
         }
@@ -205,52 +225,69 @@ impl Registry for Postgres {
 }
 
 impl Postgres {
-    /// Applies a change. Returns whether a notification must have arrived for it.
-    fn apply(&mut self, change: Change) -> bool {
-        let Change { node, is_alive, is_settled, .. } = change;
-        let known = self.nodes.get(node.name()).map(|(known, _)| known);
-        let is_new = if is_alive { known != Some(&node) } else { known.is_some() };
-        if is_new && is_alive {
-            self.nodes.insert(node.name().clone(), (node, self.listed_at));
-        } else if is_new {
-            self.nodes.remove(node.name());
+    /// Applies the rows of a list. Returns whether a notification must have arrived for one of them, and whether one is
+    /// overdue: it has expired, and no node has marked it yet.
+    fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {
+        let now = self.listed_at;
+        let mut previous = if is_complete { mem::take(&mut self.entries) } else { BTreeMap::new() };
+        let (mut is_surprised, mut has_overdue) = (false, false);
+        for row in rows {
+            let Some(name) = row.try_get::<_, Option<&str>>("name")? else { continue };
+            let known = previous.remove(name).or_else(|| self.entries.remove(name));
+            let state = row.try_get::<_, Option<&str>>("state")?.unwrap_or_default();
+            let left = Duration::try_from_secs_f64(row.try_get("seconds_left")?)?;
+            has_overdue |= state == "up" && left.is_zero();
+            if state == "expired" || left.is_zero() {
+                continue;
+            }
+            let node = decode(row, name, state).map_err(|err| Reason::new(format!("row {name:?}: {err:#}")));
+            let read_at = known.filter(|known| known.node == node).map(|known| known.read_at);
+            is_surprised |= read_at.is_none() && row.try_get::<_, Option<bool>>("is_settled")? == Some(true);
+            let ends_at = (state != "up").then(|| now + left);
+            self.entries.insert(name.to_owned(), Entry { node, read_at: read_at.unwrap_or(now), ends_at });
         }
-        is_new && is_settled
+        self.entries.retain(|_, entry| entry.ends_at.is_none_or(|end| now < end));
+        Ok((is_surprised, has_overdue))
+    }
+
+    fn living(&self) -> usize {
+        self.entries.values().filter(|entry| entry.ends_at.is_none()).count()
     }
 
     /// Returns all nodes. A node of `libcluster_postgres` may have used this strategy before.
-    fn all(&self) -> Vec<Node> {
-        let mut nodes = self.nodes.clone();
+    fn all(&self) -> Vec<Result<Node>> {
+        let mut nodes: BTreeMap<_, _> =
+            self.entries.iter().map(|(name, entry)| (name.clone(), entry.node.clone())).collect();
         for (name, at) in self.connection.heartbeats() {
-            let is_newer = |(node, left_at): &(Node, Instant)| node.is_leaving() && *left_at < at;
-            if nodes.get(&name).is_none_or(is_newer) {
-                nodes.insert(name.clone(), (Node::new(name), at));
+            let has_returned = |entry: &Entry| entry.ends_at.is_some() && entry.read_at < at;
+            if self.entries.get(name.as_str()).is_none_or(has_returned) {
+                nodes.insert(name.to_string(), Ok(Node::new(name)));
             }
         }
-        nodes.into_values().map(|(node, _)| node).collect()
+        nodes.into_values().map(|node| Ok(node?)).collect()
     }
 }
 
-impl Change {
-    /// Returns the entry in a row. Rows without an entry, and invalid ones, are skipped.
-    fn from_row(row: &Row) -> Option<Self> {
-        let name: Option<&str> = row.get(1);
-        let mut node =
-            Node::try_new(name?).inspect_err(|err| tracing::warn!(%err, "entry is skipped")).ok()?;
-        if let Ok(incarnation @ 1..) = u64::try_from(row.get::<_, i64>(2)) {
-            node = node.with_incarnation(incarnation);
-        }
-        for address in row.get::<_, Vec<&str>>(3) {
-            node = node.address(address);
-        }
-        let attributes: BTreeMap<String, String> = serde_json::from_str(row.get(4)).unwrap_or_default();
-        node = node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        let state: &str = row.get(5);
-        if state == "left" {
-            node = node.with_leaving();
-        }
-        let is_alive = state != "expired" && row.get::<_, bool>(6);
-        Some(Self { node, is_alive, is_overdue: state == "up" && !is_alive, is_settled: row.get(7) })
+/// Returns the node in a row. Any client may have written the row.
+fn decode(row: &Row, name: &str, state: &str) -> Result<Node> {
+    let mut node = Node::try_new(name)?;
+    if let Ok(incarnation @ 1..) = u64::try_from(row.try_get::<_, i64>("incarnation").context("incarnation")?)
+    {
+        node = node.with_incarnation(incarnation);
+    }
+    let addresses: Vec<&str> = row.try_get("addresses").context("addresses must be a list of strings")?;
+    if addresses.len() > NODE_ENTRIES_MAX {
+        bail!("a node has at most {NODE_ENTRIES_MAX} addresses");
+    }
+    node = addresses.into_iter().fold(node, Node::address);
+    let attributes: BTreeMap<String, String> =
+        serde_json::from_str(row.try_get("attributes").context("attributes")?)
+            .context("attributes must be an object of strings")?;
+    node = node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    match state {
+        "up" => Ok(node),
+        "left" => Ok(node.with_leaving()),
+        _ => bail!("state must be up, left or expired"),
     }
 }
 

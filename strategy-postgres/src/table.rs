@@ -8,9 +8,10 @@ use cluster_sdk::{
 };
 
 /// Maximum length of an identifier of PostgreSQL.
-const IDENTIFIER_BYTES_MAX: usize = 63;
+pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// Name of the table, optionally with its schema: lower case letters, digits and `_`.
+/// Name of the table, optionally with its schema: lower case letters, digits and `_`. The default schema is `public`,
+/// whatever the `search_path` of a role is: otherwise, nodes with different roles could use different tables.
 ///
 /// ```
 /// use strategy_postgres::TableName;
@@ -28,14 +29,29 @@ pub struct TableName(String);
 pub struct TableNameError;
 
 impl TableName {
-    /// Creates the table. Several nodes may do so at the same time.
+    /// Returns the channel for notifications about changes.
+    pub(crate) fn channel(&self) -> &str {
+        self.parts().1
+    }
+
+    fn parts(&self) -> (&str, &str) {
+        self.0.split_once('.').unwrap_or(("public", &self.0))
+    }
+
+    fn quoted(&self) -> String {
+        let (schema, table) = self.parts();
+        format!("\"{schema}\".\"{table}\"")
+    }
+
+    /// Creates the table. Several nodes may do so at the same time. Default privileges allow other roles only to read
+    /// it, which backups require.
     ///
     /// Heartbeats change no column that has an index, so PostgreSQL updates them in place, in the free half of a page.
     pub(crate) fn create(&self) -> String {
-        let index = self.0.replace('.', "_");
+        let table = self.quoted();
         format!(
-            "SELECT pg_advisory_xact_lock(hashtext('{self}'));
-             CREATE TABLE IF NOT EXISTS {self} (
+            "DO $$ DECLARE granted record; BEGIN
+             CREATE TABLE {table} (
                  cluster     text        NOT NULL,
                  name        text        NOT NULL,
                  incarnation bigint      NOT NULL,
@@ -46,34 +62,49 @@ impl TableName {
                  expires_at  timestamptz NOT NULL,
                  PRIMARY KEY (cluster, name)
              ) WITH (fillfactor = 50);
-             CREATE INDEX IF NOT EXISTS {index}_changed ON {self} (cluster, changed_at);"
+             CREATE INDEX ON {table} (cluster, changed_at);
+             FOR granted IN
+                 SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role
+                 FROM pg_class, aclexplode(relacl)
+                 WHERE oid = '{table}'::regclass AND grantee <> relowner AND privilege_type <> 'SELECT'
+             LOOP
+                 EXECUTE format('REVOKE %s ON {table} FROM %s', granted.privilege_type, granted.role);
+             END LOOP;
+             GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO CURRENT_USER;
+             EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation THEN NULL;
+             END $$"
         )
     }
 
-    /// Returns the entries that changed since a time, with the current time. There is always a row, maybe without an entry.
+    /// Returns entries, with the current time. There is always a row, maybe without an entry.
     ///
-    /// Parameters: cluster, time. A transaction may end after a later one, so the last seconds are read again.
+    /// Parameters: cluster, time of the previous list, whether to read all entries instead of the changed ones. A
+    /// transaction may end after a later one, so the changes of the last seconds are read again.
     pub(crate) fn list(&self) -> String {
+        let table = self.quoted();
         format!(
-            "SELECT clock.now::text, n.name, n.incarnation, n.addresses, n.attributes::text, n.state,
-                    n.expires_at > clock.now, n.changed_at < clock.now - interval '1 second'
+            "SELECT clock.now, current_setting('transaction_read_only')::bool AS is_read_only,
+                    name, incarnation, addresses, attributes::text, state,
+                    extract(epoch FROM least(greatest(expires_at, clock.now), clock.now + interval '24 hours')
+                        - clock.now)::float8 AS seconds_left,
+                    changed_at BETWEEN $2 AND clock.now - interval '1 second' AS is_settled
              FROM (SELECT now()) AS clock
-             LEFT JOIN {self} AS n
-                 ON n.cluster = $1 AND n.changed_at > $2::timestamptz - interval '10 seconds'"
+             LEFT JOIN {table} ON cluster = $1 AND ($3 OR changed_at > $2 - interval '10 seconds')"
         )
     }
 
-    /// Writes or renews an entry, and returns whether it is new. A node that leaves does not change the entry of its next
-    /// start.
+    /// Writes or renews an entry, and returns whether it is new. The entry of a later start of the node stays until it
+    /// ends. A node that leaves changes only its own entry.
     ///
     /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only changes.
     ///
     /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds, probability of
     /// a sweep.
     pub(crate) fn announce(&self) -> String {
+        let (table, channel) = (self.quoted(), self.channel());
         format!(
             "WITH put AS (
-                 INSERT INTO {self} AS n
+                 INSERT INTO {table} AS n
                  VALUES ($1, $2, $3, $4, $5::jsonb, $6, now(), now() + $7 * interval '1 millisecond')
                  ON CONFLICT (cluster, name) DO UPDATE SET
                      incarnation = excluded.incarnation,
@@ -85,28 +116,30 @@ impl TableName {
                          WHEN (n.incarnation, n.addresses, n.attributes, n.state) IS DISTINCT FROM
                              (excluded.incarnation, excluded.addresses, excluded.attributes, excluded.state)
                          THEN now() ELSE n.changed_at END
-                 WHERE excluded.state = 'up' OR n.incarnation = excluded.incarnation
+                 WHERE n.incarnation = excluded.incarnation OR excluded.state = 'up'
+                     AND (n.incarnation > excluded.incarnation AND n.state = 'up' AND n.expires_at > now()) IS NOT TRUE
                  RETURNING n.changed_at = now() AS is_changed, n.xmax = 0 AS is_new
              ), silent AS (
-                 SELECT name FROM {self}
+                 SELECT name FROM {table}
                  WHERE (SELECT random() < $8) AND cluster = $1 AND name <> $2
                      AND state = 'up' AND expires_at < now()
                  FOR UPDATE SKIP LOCKED
              ), marked AS (
-                 UPDATE {self} SET state = 'expired', changed_at = now()
+                 UPDATE {table} SET state = 'expired', changed_at = now()
                  WHERE EXISTS (SELECT FROM silent) AND cluster = $1 AND name IN (SELECT name FROM silent)
                  RETURNING name
              )
-             SELECT is_new,
-                 CASE WHEN is_changed OR EXISTS (SELECT FROM marked) THEN pg_notify('{self}', $1)::text END
-             FROM put"
+             SELECT EXISTS (SELECT FROM put WHERE is_new),
+                 CASE WHEN EXISTS (SELECT FROM put WHERE is_changed) OR EXISTS (SELECT FROM marked)
+                 THEN pg_notify('{channel}', $1)::text END"
         )
     }
 
     /// Deletes old entries of nodes that are gone. Parameter: cluster.
     pub(crate) fn clean(&self) -> String {
+        let table = self.quoted();
         format!(
-            "DELETE FROM {self}
+            "DELETE FROM {table}
              WHERE cluster = $1 AND state <> 'up' AND expires_at < now() - interval '1 hour'"
         )
     }

@@ -6,8 +6,11 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::{Process, free_port, tied};
 
-use super::{Cluster, OUTAGE, Store, long_outages, outage};
-use crate::host::{Plugins, REDIS};
+use super::{
+    Cluster, OUTAGE, Store, long_outages, outage, start, start_observer, two_processes_with_one_name,
+    wait_for_silence,
+};
+use crate::host::{Host, Launch, Plugins, REDIS};
 
 struct Redis {
     directory: TempDir,
@@ -20,6 +23,12 @@ impl Redis {
         let mut server = Self { directory: tempfile::tempdir().unwrap(), port: free_port(), process: None };
         server.resume();
         server
+    }
+
+    fn run(&self, command: &[&str]) {
+        let output =
+            tied("redis-cli").args(["-e", "-p", &self.port.to_string()]).args(command).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     fn socket(&self) -> PathBuf {
@@ -76,4 +85,42 @@ fn outages_change_no_member() {
 #[ignore = "make test-all"]
 fn long_outages_change_no_member() {
     long_outages(Redis::start, REDIS);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_later_of_two_processes_with_one_name_is_the_member() {
+    let redis = Redis::start();
+    two_processes_with_one_name(&redis.config(), REDIS);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn invalid_keys_and_other_clusters_do_not_change_the_list() {
+    let (redis, plugins) = (Redis::start(), Plugins::with(&[REDIS]));
+    redis.run(&["SET", "nodes:default:text@h", "two\r\nlines"]);
+    redis.run(&["SET", "nodes:default:n1@127.0.0.1", "{}"]);
+    redis.run(&["HSET", "nodes:default:hash@h", "a", "b"]);
+    let config = format!(
+        "cluster = 'default:eu'\nnode.name = 'eu@h'\n[topologies.t]\nconnect = 'none'\n{}",
+        redis.config()
+    );
+    let other = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    other.wait_for("a heartbeat", || (other.counter("t", "heartbeats") > 0).then_some(()));
+    let cluster = Cluster::start(&plugins, &redis.config(), 2);
+    cluster.hosts[0].wait_health("t", "running", &["2 of 4 entries skipped: key \"nodes:default:hash@h\""]);
+}
+
+/// Redis 7 refuses all writes with this setting, as it does when its disk or its memory is full.
+#[test]
+#[ignore = "make test-all"]
+fn a_server_that_refuses_writes_costs_a_daemon_without_a_node_no_member() {
+    let (redis, plugins) = (Redis::start(), Plugins::with(&[REDIS]));
+    let (_node, observer) =
+        (start(&plugins, &redis.config(), "n1@h"), start_observer(&plugins, &redis.config()));
+    observer.wait_up(&["n1@h"]);
+    redis.run(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    observer.wait_health("t", "degraded", &["NOREPLICAS"]);
+    wait_for_silence(&observer, 12);
+    assert_eq!(observer.view().count("node_down"), 0);
 }

@@ -2,17 +2,27 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use cluster_sdk::anyhow::{Context as _, bail};
-use cluster_sdk::tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use cluster_sdk::anyhow::Context as _;
+use cluster_sdk::tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use cluster_sdk::{Node, Registry, Result, serde_json, tokio::net::TcpStream};
 
 #[cfg(test)]
 mod tests;
 
-/// Returns the values of all keys with a prefix as a JSON list.
-const LIST: &str = "local nodes = {} \
-    for _, key in ipairs(redis.call('KEYS', ARGV[1] .. '*')) do nodes[#nodes + 1] = redis.call('GET', key) end \
-    return '[' .. table.concat(nodes, ',') .. ']'";
+/// Writes an entry, unless a later start of the node has one. Arguments: key, entry, milliseconds.
+const ANNOUNCE: &str = "local is_valid, is_later = pcall(function() \
+        local old = cjson.decode(redis.call('GET', ARGV[1])) \
+        return not old.leaving and old.incarnation > cjson.decode(ARGV[2]).incarnation end) \
+    if not (is_valid and is_later) then redis.call('SET', ARGV[1], ARGV[2], 'PX', ARGV[3]) end \
+    return {}";
+/// Returns each key with a prefix, followed by at most 64 KiB of its value. Argument: prefix.
+const LIST: &str = "local reply = {} \
+    for _, key in ipairs(redis.call('KEYS', ARGV[1] .. '*')) do \
+        local value = redis.pcall('GETRANGE', key, 0, 65535) \
+        table.insert(reply, key) table.insert(reply, type(value) == 'string' and value or '') end \
+    return reply";
+/// Changes nothing, but fails if the server refuses writes. Argument: a key that does not exist.
+const PROBE: &str = "redis.call('SET', ARGV[1], '', 'XX') return {}";
 
 /// Nodes that meet in Redis. Each has a key that expires.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
@@ -34,6 +44,12 @@ impl Registry for NewcomerStrategy {
     async fn connect(config: &Config, cluster: &str) -> Result<Self> {
         let stream = TcpStream::connect(&config.server).await.map(BufReader::new);
         let stream = stream.with_context(|| format!("connecting to Redis at {}", config.server))?;
+        // `:` ends the name of the cluster, and other characters have a meaning in patterns.
+        let escape = |character: char| match character {
+            ':' | '*' | '?' | '[' | '\\' | '%' => format!("%{:X}", u32::from(character)),
+            _ => character.to_string(),
+        };
+        let cluster: String = cluster.chars().map(escape).collect();
         let prefix = format!("nodes:{cluster}:");
         Ok(Self { stream, prefix })
     }
@@ -41,34 +57,51 @@ impl Registry for NewcomerStrategy {
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
         let key = format!("{}{}", self.prefix, node.name());
         let (entry, ttl) = (serde_json::to_string(node)?, ttl.as_millis().to_string());
-        self.command(&["SET", &key, &entry, "PX", &ttl]).await?;
+        self.eval(ANNOUNCE, &[&key, &entry, &ttl]).await?;
         Ok(())
     }
 
-    async fn list(&mut self) -> Result<Vec<Node>> {
+    async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         let prefix = self.prefix.clone();
-        let entries = self.command(&["EVAL", LIST, "0", &prefix]).await?;
-        Ok(serde_json::from_str(&entries)?)
+        let mut nodes: Vec<Result<Node>> = Vec::new();
+        for [key, value] in self.eval(LIST, &[&prefix]).await?.as_chunks().0 {
+            let key = String::from_utf8_lossy(key);
+            nodes.push(serde_json::from_slice(value).with_context(|| format!("key {key:?}")));
+        }
+        if nodes.iter().flatten().all(Node::is_leaving) {
+            // Either no node runs, or no node can write.
+            self.eval(PROBE, &[&prefix]).await?;
+        }
+        Ok(nodes)
     }
 }
 
 impl NewcomerStrategy {
-    /// Sends a command, and returns the reply: `+` and a status, or `$` and the length of the next line.
-    async fn command(&mut self, words: &[&str]) -> Result<String> {
-        let mut command = format!("*{}\r\n", words.len());
-        for word in words {
+    /// Runs a script that returns a list of strings.
+    async fn eval(&mut self, script: &str, arguments: &[&str]) -> Result<Vec<Vec<u8>>> {
+        let mut command = format!("*{}\r\n", arguments.len() + 3);
+        for word in ["EVAL", script, "0"].iter().chain(arguments) {
             write!(command, "${}\r\n{word}\r\n", word.len())?;
         }
         self.stream.write_all(command.as_bytes()).await?;
-        let mut reply = String::new();
-        self.stream.read_line(&mut reply).await?;
-        if reply.starts_with('$') {
-            reply.clear();
-            self.stream.read_line(&mut reply).await?;
-        } else if !reply.starts_with('+') {
-            bail!("Redis replied {:?}", reply.trim_end());
+        let mut strings = Vec::new();
+        for _ in 0..self.read_length('*').await? {
+            let length = self.read_length('$').await?;
+            let mut string = vec![0; length + "\r\n".len()];
+            self.stream.read_exact(&mut string).await?;
+            string.truncate(length);
+            strings.push(string);
         }
-        Ok(reply)
+        Ok(strings)
+    }
+
+    /// Reads the length of a list (`*`) or of a string (`$`). Any other line is an error of Redis.
+    async fn read_length(&mut self, kind: char) -> Result<usize> {
+        let mut line = String::new();
+        self.stream.read_line(&mut line).await?;
+        let line = line.trim_end();
+        let length = line.strip_prefix(kind).and_then(|text| text.parse().ok());
+        length.with_context(|| format!("Redis replied {line:?}"))
     }
 }
 

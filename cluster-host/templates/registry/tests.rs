@@ -8,17 +8,19 @@ use cluster_sdk::{serde_json::json, testing::TestHost};
 
 use super::*;
 
-/// Starts a server that has one entry, and accepts all others.
+/// Starts a server that has a valid and an invalid entry, and accepts all others.
 fn redis() -> String {
-    let entries = serde_json::to_string(&[Node::try_new("b@h").unwrap()]).unwrap();
+    let entry = serde_json::to_string(&Node::try_new("b@h").unwrap()).unwrap();
+    let strings = ["nodes:test:a@h", "no JSON", "nodes:test:b@h", &entry];
+    let strings = strings.map(|string| format!("${}\r\n{string}\r\n", string.len()));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
         let mut stream = listener.accept().unwrap().0;
         for line in BufReader::new(stream.try_clone().unwrap()).lines() {
             let reply = match line.unwrap().as_str() {
-                "EVAL" => format!("${}\r\n{entries}\r\n", entries.len()),
-                "SET" => "+OK\r\n".to_owned(),
+                LIST => format!("*4\r\n{}", strings.concat()),
+                ANNOUNCE => "*0\r\n".to_owned(),
                 _ => continue,
             };
             stream.write_all(reply.as_bytes()).unwrap();
@@ -28,7 +30,7 @@ fn redis() -> String {
 }
 
 #[test]
-fn finds_the_nodes_in_the_store() {
+fn finds_the_valid_nodes_in_the_store() {
     let host = TestHost::registry::<NewcomerStrategy>(json!({ "server": redis() })).unwrap();
     assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
 }

@@ -82,7 +82,6 @@ impl HttpOptions {
             ca_file: self.ca_file.clone(),
             client_cert: self.client_cert.clone(),
             client_key: self.client_key.clone(),
-            ..TlsOptions::default()
         }
     }
 

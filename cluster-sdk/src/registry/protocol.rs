@@ -8,15 +8,14 @@
 //!  time     poll_timeout when to call both again
 //! ```
 //!
-//! The membership expects a heartbeat of each node. A store has no heartbeats, only entries that expire. So this
-//! module repeats each node every second, and ends that only when the node is missing from all lists for two
-//! intervals without a failure. In an outage, no node is silent.
+//! The nodes of each list are reported with a time to live, so the membership decides when a node is silent. In an
+//! outage, the reports have no time to live: no node can renew its entry, and so no node is silent.
 
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, VecDeque},
     time::{Duration, Instant},
 };
 
@@ -24,10 +23,10 @@ use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
 
 /// Time for which the mark of a node that left is kept. A crashed node stays a member for the same time.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
-/// Time between two heartbeats of a node for the membership.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a node is silent for the membership.
-const REPORT_TTL: Duration = Duration::from_secs(5);
+/// Longest duration of an operation.
+pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that a report may need to reach the membership.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Time between two lists that notifications cause.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of lists in [`BURST_PERIOD`] that notifications cause. When hundreds of nodes start at the same time, each
@@ -35,7 +34,7 @@ const CHANGE_INTERVAL: Duration = Duration::from_millis(20);
 const BURST_LISTS_MAX: u32 = 10;
 const BURST_PERIOD: Duration = Duration::from_secs(1);
 
-/// Intervals after which an entry expires, and after which a missing entry means that its node is silent.
+/// Intervals after which an entry expires.
 const INTERVALS_MAX: u32 = 2;
 
 /// Next operation of the store.
@@ -53,15 +52,20 @@ pub(super) struct Protocol {
     connection: Connection,
     /// Failures since everything worked.
     failures: u32,
+    health: Health,
     /// Local node, while it is part of the cluster.
     local: Option<Node>,
     /// Local node as the store has it.
     announced: Option<Node>,
     /// Local node under its previous name, which the store still has.
     former: Option<Node>,
-    peers: BTreeMap<NodeName, Peer>,
-    removals: Vec<Node>,
-    reports: Reports,
+    /// Incarnation of another start of the local node, whose entry has priority.
+    rival: Option<u64>,
+    /// Nodes of recent lists, each with the time of the last list that contained it.
+    peers: BTreeMap<NodeName, (Node, Instant)>,
+    /// Time to live of the last report.
+    reported_ttl: Option<Duration>,
+    reports: VecDeque<Report>,
     burst: Burst,
 }
 
@@ -82,24 +86,17 @@ enum Connection {
     Open { list_at: Instant, announce_at: Instant, listed_at: Option<Instant> },
 }
 
-/// Node of which the store has an entry, or had one.
-#[derive(Debug)]
-enum Peer {
-    /// Until it leaves, or is missing for too long.
-    Present { node: Node, missing_since: Option<Instant> },
-    /// Until its entry expires, or it returns.
-    Left,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Reports {
+/// Whether a missing entry shows that its node is silent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Health {
     /// Until the first list.
-    AwaitList,
-    /// The first list was not reported yet.
-    First,
-    Repeated {
-        at: Instant,
-    },
+    Starting,
+    /// A missing entry counts. Until an outage, or until the next list is late.
+    Working { listed_at: Instant },
+    /// Until a list follows an announcement that succeeded. Without a local node, until any list.
+    Outage,
+    /// Until all nodes had the time to notice the outage, to connect again, and to renew their entries.
+    Recovering { until: Instant },
 }
 
 impl Protocol {
@@ -108,19 +105,26 @@ impl Protocol {
             interval: interval.max(Duration::from_millis(1)),
             connection: Connection::Closed { retry_at: now },
             failures: 0,
+            health: Health::Starting,
             local: None,
             announced: None,
             former: None,
+            rival: None,
             peers: BTreeMap::new(),
-            removals: Vec::new(),
-            reports: Reports::AwaitList,
+            reported_ttl: None,
+            reports: VecDeque::new(),
             burst: Burst { since: now, lists: 0, is_changed: false },
         }
     }
 
     /// Whether there is a list, and everything succeeded since the last failure.
     pub(super) fn works(&self) -> bool {
-        self.failures == 0 && !matches!(self.reports, Reports::AwaitList)
+        self.failures == 0 && self.health != Health::Starting
+    }
+
+    /// Returns the name of the local node and the incarnation of its entry, if a later start has written that entry.
+    pub(super) fn rival(&self) -> Option<(&NodeName, u64)> {
+        self.local.as_ref().map(Node::name).zip(self.rival)
     }
 
     /// Whether a notification has arrived since the last list.
@@ -150,16 +154,19 @@ impl Protocol {
     }
 
     /// Handles a failed operation, or the loss of the connection. `random` is between 0 and 1, as everywhere.
-    pub(super) fn handle_failure(&mut self, now: Instant, random: f64) {
+    ///
+    /// Returns whether the store has an outage. A single failure is none, unless it is a time-out: servers and proxies
+    /// close idle connections.
+    pub(super) fn handle_failure(&mut self, is_timeout: bool, now: Instant, random: f64) -> bool {
+        let is_outage = is_timeout || !self.works();
         self.failures = self.failures.saturating_add(1);
         let first = Backoff::default().first.min(self.interval);
         let wait = Backoff { first, cap: self.interval }.wait(self.failures, random);
         self.connection = Connection::Closed { retry_at: now + wait };
-        for peer in self.peers.values_mut() {
-            if let Peer::Present { missing_since, .. } = peer {
-                *missing_since = None;
-            }
+        if is_outage {
+            self.begin_outage();
         }
+        is_outage
     }
 
     pub(super) fn handle_announced(&mut self, node: Node, now: Instant, random: f64) {
@@ -200,91 +207,110 @@ impl Protocol {
             // Otherwise, the store also has to accept the announcement.
             self.failures = 0;
         }
-        let names: BTreeSet<_> = nodes.iter().map(|node| node.name().clone()).collect();
-        let mut is_changed = false;
-        for node in nodes {
-            let known = self.peers.get_mut(node.name());
-            if node.is_leaving() {
-                if !matches!(known, Some(Peer::Left)) {
-                    self.peers.insert(node.name().clone(), Peer::Left);
-                    self.removals.push(node);
-                    is_changed = true;
-                }
-            } else if let Some(Peer::Present { node: known, missing_since }) = known
-                && *known == node
-            {
-                *missing_since = None;
-            } else {
-                self.peers.insert(node.name().clone(), Peer::Present { node, missing_since: None });
-                is_changed = true;
+        let is_first = self.health == Health::Starting;
+        self.health = match self.health {
+            Health::Starting | Health::Outage if self.failures > 0 => Health::Outage,
+            Health::Outage => Health::Recovering { until: now + OPERATION_TIMEOUT + self.patience() },
+            Health::Recovering { until } if now < until => self.health,
+            Health::Working { .. } if self.report_at().is_some_and(|at| at <= now) => {
+                Health::Recovering { until: now + OPERATION_TIMEOUT + self.patience() }
             }
-        }
-        let patience = self.interval * INTERVALS_MAX;
-        self.peers.retain(|name, peer| match peer {
-            _ if names.contains(name) => true,
-            Peer::Left => false,
-            Peer::Present { missing_since, .. } => {
-                now.saturating_duration_since(*missing_since.get_or_insert(now)) < patience
-            }
-        });
-        self.reports = match self.reports {
-            Reports::AwaitList => Reports::First,
-            Reports::Repeated { .. } if is_changed => Reports::Repeated { at: now },
-            reports => reports,
+            _ => Health::Working { listed_at: now },
         };
+        let is_rival = |node: &&Node| self.local.as_ref().is_some_and(|local| has_priority(node, local));
+        self.rival = nodes.iter().find(is_rival).and_then(Node::incarnation);
+        let (upserts, removals) = self.compare(nodes, now);
+        let ttl = self.ttl(now);
+        // Changes without nodes do not change the time to live.
+        if is_first || (upserts.is_empty() && ttl != self.reported_ttl) {
+            // The list has no crashed nodes. A complete view would remove them.
+            self.reports.push_back(Report::Reset(View { ttl, ..View::partial(upserts.iter().cloned()) }));
+        }
+        self.reported_ttl = ttl;
+        let (upserts, removals) = (upserts.into_iter().collect(), removals.into_iter().collect());
+        self.reports.push_back(Report::Apply(Changes { ttl, upserts, removals, ..Changes::default() }));
+    }
+
+    /// Returns the living nodes of a list, and those that have left since the previous list.
+    fn compare(&mut self, nodes: Vec<Node>, now: Instant) -> (Vec<Node>, Vec<Node>) {
+        let is_working = matches!(self.health, Health::Working { .. });
+        let (mut living, mut left) = (Vec::new(), Vec::new());
+        for node in nodes {
+            let known = self.peers.get(node.name());
+            // If the entries were lost, the earlier of two processes with one name can write its entry first.
+            let is_displaced = |(known, at): &(Node, Instant)| {
+                has_priority(known, &node) && (!is_working || now < *at + self.entry_ttl())
+            };
+            if known.is_some_and(is_displaced) {
+                continue;
+            }
+            if !node.is_leaving() {
+                living.push(node.clone());
+            } else if known.is_none_or(|(known, _)| *known != node) {
+                left.push(node.clone());
+            }
+            self.peers.insert(node.name().clone(), (node, now));
+        }
+        let kept = if is_working { self.patience() + REPORT_DELAY } else { LEFT_TTL };
+        self.peers.retain(|_, (_, at)| now < *at + kept);
+        (living, left)
+    }
+
+    /// Returns the time to live of a report: the time from the last heartbeat of a node until the node is silent.
+    ///
+    /// A node is reported until its entry expires. So if an entry is missing, its part of that time is already over.
+    fn ttl(&self, now: Instant) -> Option<Duration> {
+        let has_missing = self.peers.values().any(|(node, at)| !node.is_leaving() && *at < now);
+        let ttl = if has_missing { self.patience() } else { self.entry_ttl() + self.patience() };
+        matches!(self.health, Health::Working { .. }).then_some(ttl)
+    }
+
+    fn begin_outage(&mut self) {
+        if self.health != Health::Starting {
+            self.health = Health::Outage;
+        }
+        if self.reported_ttl.take().is_some() {
+            self.reports.push_back(Report::Reset(View::partial([])));
+        }
     }
 
     // Outputs
 
     pub(super) fn poll_operation(&self, now: Instant) -> Option<StoreOperation> {
-        let ttl = self.interval * INTERVALS_MAX;
         match self.connection {
             Connection::Closed { retry_at } => (retry_at <= now).then_some(StoreOperation::Connect),
             Connection::Open { list_at, .. } if list_at <= now => Some(StoreOperation::List),
             Connection::Open { announce_at, .. } => match (&self.former, &self.local) {
                 (Some(former), _) => Some(StoreOperation::Withdraw(former.clone(), LEFT_TTL)),
                 (None, Some(local)) if announce_at <= now => {
-                    Some(StoreOperation::Announce(local.clone(), ttl))
+                    Some(StoreOperation::Announce(local.clone(), self.entry_ttl()))
                 }
                 _ => None,
             },
         }
     }
 
-    /// Returns the last operation of a node that leaves, if the store can be reached.
+    /// Returns the next operation of a node that leaves. It connects again only if the store has no outage.
     pub(super) fn leave(&self) -> Option<StoreOperation> {
-        let local = self.local.clone().filter(|_| matches!(self.connection, Connection::Open { .. }));
-        local.map(|local| StoreOperation::Withdraw(local, LEFT_TTL))
+        let local = self.local.clone()?;
+        match (self.connection, self.health) {
+            (Connection::Open { .. }, _) => Some(StoreOperation::Withdraw(local, LEFT_TTL)),
+            (_, Health::Starting | Health::Outage) => None,
+            (_, Health::Working { .. } | Health::Recovering { .. }) => Some(StoreOperation::Connect),
+        }
     }
 
     pub(super) fn poll_report(&mut self, now: Instant) -> Option<Report> {
-        let is_first = match self.reports {
-            Reports::First => true,
-            Reports::Repeated { at } if at <= now => false,
-            Reports::AwaitList | Reports::Repeated { .. } => return None,
-        };
-        let present = self.peers.values().filter_map(|peer| match peer {
-            Peer::Present { node, .. } => Some(node.clone()),
-            Peer::Left => None,
-        });
-        if is_first {
-            // The list has no crashed nodes. A complete view would remove them.
-            let view = View::partial(present).with_ttl(REPORT_TTL);
-            self.reports = Reports::Repeated { at: now };
-            return Some(Report::Reset(view));
+        if self.report_at().is_some_and(|at| at <= now) {
+            self.begin_outage();
         }
-        let upserts = present.collect();
-        self.reports = Reports::Repeated { at: now + REPORT_INTERVAL };
-        let removals = self.removals.drain(..).collect();
-        Some(Report::Apply(Changes { ttl: Some(REPORT_TTL), upserts, removals, ..Changes::default() }))
+        self.reports.pop_front()
     }
 
-    /// Returns when a report is due, or `None` before the first list.
+    /// Returns when the next list is so late that nodes would soon be silent.
     pub(super) fn report_at(&self) -> Option<Instant> {
-        match self.reports {
-            Reports::Repeated { at } => Some(at),
-            Reports::AwaitList | Reports::First => None,
-        }
+        let Health::Working { listed_at } = self.health else { return None };
+        Some(listed_at + self.patience().saturating_sub(REPORT_DELAY))
     }
 
     /// Returns when an operation or a report is due.
@@ -297,8 +323,25 @@ impl Protocol {
         self.report_at().map_or(step_at, |at| at.min(step_at))
     }
 
+    fn entry_ttl(&self) -> Duration {
+        self.interval * INTERVALS_MAX
+    }
+
+    /// Returns the time for which a node may be missing from the lists: enough for an operation that hangs, and for
+    /// the next attempt.
+    fn patience(&self) -> Duration {
+        OPERATION_TIMEOUT + self.interval * INTERVALS_MAX
+    }
+
     /// Returns an interval that is up to a fifth shorter, so that nodes do not use the store at the same time.
     fn vary(&self, random: f64) -> Duration {
         self.interval.mul_f64(0.8 + 0.2 * random.clamp(0.0, 1.0))
     }
+}
+
+/// Whether `entry` belongs to a later start of `node`, which has not left.
+fn has_priority(entry: &Node, node: &Node) -> bool {
+    entry.name() == node.name()
+        && !entry.is_leaving()
+        && entry.incarnation().zip(node.incarnation()).is_some_and(|(entry, node)| entry > node)
 }

@@ -2,13 +2,13 @@
 
 use std::{future::Future, pin::Pin, time::Duration};
 
-use anyhow::{Result, anyhow};
-use cluster_core::{Node, Report};
+use anyhow::{Context as _, Result};
+use cluster_core::{Node, NodeList, Reason, Report};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
     Registry,
-    protocol::{Protocol, StoreOperation},
+    protocol::{OPERATION_TIMEOUT, Protocol, StoreOperation},
 };
 use crate::{
     context::{Context, StopReason},
@@ -17,16 +17,21 @@ use crate::{
     local::LocalNode,
 };
 
-/// Longest duration of an operation.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same after the topology was stopped.
-const LAST_STEP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest duration of an operation after the topology was stopped.
+const LAST_OPERATION_TIMEOUT: Duration = Duration::from_secs(1);
+const SKIPPED_HELP: &str = "correct or delete the entry in the store";
+
+#[derive(Debug, thiserror::Error)]
+#[error("the store did not answer within {} s", .0.as_secs())]
+struct NoAnswer(Duration);
 
 struct Session {
     ctx: Context,
     /// Name of the cluster.
     cluster: String,
     protocol: Protocol,
+    /// Why entries of the last list were skipped.
+    skipped: Option<Reason>,
     stopping: Pin<Box<dyn Future<Output = StopReason>>>,
     stopped: Option<StopReason>,
 }
@@ -34,8 +39,14 @@ struct Session {
 /// Runs until the topology stops. Errors of the store are reported, and do not end the instance.
 pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<()> {
     let protocol = Protocol::new(R::interval(&config), Instant::now().into_std());
-    let mut session =
-        Session { stopping: Box::pin(ctx.stopping()), stopped: None, cluster: String::new(), protocol, ctx };
+    let mut session = Session {
+        stopping: Box::pin(ctx.stopping()),
+        stopped: None,
+        skipped: None,
+        cluster: String::new(),
+        protocol,
+        ctx,
+    };
     session.handle_local();
     let mut store = None::<R>;
     while session.stopped.is_none() {
@@ -45,10 +56,14 @@ pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<
             None => session.wait(&mut store).await,
         }
     }
-    if session.stopped == Some(StopReason::Leave)
+    while session.stopped == Some(StopReason::Leave)
         && let Some(operation) = session.protocol.leave()
     {
+        let is_last = operation != StoreOperation::Connect;
         session.perform(operation, &config, &mut store).await;
+        if is_last && store.is_some() {
+            break;
+        }
     }
     Ok(())
 }
@@ -56,8 +71,10 @@ pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<
 /// Connects to the store and reads the list once.
 pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -> Vec<Check> {
     let listed = async { R::connect(&config, &local.cluster).await?.list().await };
-    match timeout(STEP_TIMEOUT, listed).await.unwrap_or_else(|_| Err(no_answer(STEP_TIMEOUT))) {
-        Ok(nodes) => vec![Check::pass("store", format!("it has {} nodes", nodes.len()))],
+    let listed = timeout(OPERATION_TIMEOUT, listed).await;
+    match listed.unwrap_or_else(|_| Err(NoAnswer(OPERATION_TIMEOUT).into())).map(valid_nodes) {
+        Ok((nodes, None)) => vec![Check::pass("store", format!("it has {} nodes", nodes.len()))],
+        Ok((_, Some(skipped))) => vec![Check::warn("store", skipped.message(), SKIPPED_HELP)],
         Err(err) => {
             let reason = error_reason(&err);
             let help = reason.help().unwrap_or("check the config of the topology, and the store");
@@ -67,6 +84,7 @@ pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -
 }
 
 impl Session {
+    /// Performs an operation. After a failure, `store` is `None`.
     async fn perform<R: Registry>(
         &mut self,
         operation: StoreOperation,
@@ -95,7 +113,7 @@ impl Session {
             }
         };
         match result {
-            Ok(()) if self.protocol.works() => self.ctx.healthy(),
+            Ok(()) if self.protocol.works() => self.report_health(),
             Ok(()) => {}
             Err(err) => {
                 *store = None;
@@ -105,18 +123,19 @@ impl Session {
     }
 
     async fn list<R: Registry>(&mut self, store: &mut R) -> Result<()> {
-        let nodes = self.attempt(store.list()).await?;
+        let (nodes, skipped) = valid_nodes(self.attempt(store.list()).await?);
+        self.skipped = skipped;
         self.ctx.count("lists", 1);
         self.protocol.handle_list(nodes, now(), fastrand::f64());
         Ok(())
     }
 
-    /// Waits for the result of an operation. The nodes are reported meanwhile.
+    /// Waits for the result of an operation. If that takes long, the outage is reported meanwhile.
     async fn attempt<T>(&mut self, operation: impl Future<Output = Result<T>>) -> Result<T> {
         let mut operation = Box::pin(operation);
         let began = Instant::now();
         loop {
-            let allowed = if self.stopped.is_some() { LAST_STEP_TIMEOUT } else { STEP_TIMEOUT };
+            let allowed = if self.stopped.is_some() { LAST_OPERATION_TIMEOUT } else { OPERATION_TIMEOUT };
             let report_at = self.protocol.report_at().map(Instant::from_std);
             let deadline = began + allowed;
             tokio::select! {
@@ -125,7 +144,7 @@ impl Session {
                 reason = &mut self.stopping, if self.stopped.is_none() => self.stopped = Some(reason),
                 () = sleep_until(report_at.map_or(deadline, |at| at.min(deadline))) => {
                     if Instant::now() >= deadline {
-                        return Err(no_answer(allowed));
+                        return Err(NoAnswer(allowed).into());
                     }
                     self.report();
                 }
@@ -171,8 +190,24 @@ impl Session {
 
     fn handle_failure(&mut self, err: &anyhow::Error) {
         self.ctx.count("failures", 1);
-        self.ctx.degraded(error_reason(err));
-        self.protocol.handle_failure(now(), fastrand::f64());
+        if self.protocol.handle_failure(err.is::<NoAnswer>(), now(), fastrand::f64()) {
+            self.ctx.degraded(error_reason(err));
+        } else {
+            tracing::debug!(reason = %error_reason(err), "connection to the store ended");
+        }
+    }
+
+    fn report_health(&self) {
+        match (self.protocol.rival(), &self.skipped) {
+            (Some((name, incarnation)), _) => self.ctx.degraded(
+                Reason::new(format!(
+                    "this node is not announced: another process uses the name {name}, with the later incarnation {incarnation}"
+                ))
+                .with_help("give each node its own name; the entry of a process that has ended expires soon"),
+            ),
+            (None, Some(skipped)) => self.ctx.healthy_with_note(skipped.clone()),
+            (None, None) => self.ctx.healthy(),
+        }
     }
 
     fn report(&mut self) {
@@ -182,7 +217,7 @@ impl Session {
                 Report::Apply(changes) => self.ctx.apply(changes),
             };
             if let Err(refused) = sent {
-                // The daemon shows the reason. Each node is reported again within a second.
+                // The daemon shows the reason. Each node is reported again with the next list.
                 tracing::debug!(%refused, "report was refused");
             }
         }
@@ -193,6 +228,28 @@ fn now() -> std::time::Instant {
     Instant::now().into_std()
 }
 
-fn no_answer(within: Duration) -> anyhow::Error {
-    anyhow!("the store did not answer within {} s", within.as_secs())
+/// Returns the valid nodes of a list, and why the other entries are skipped. The daemon refuses a complete report if
+/// one of its nodes is invalid.
+fn valid_nodes(entries: Vec<Result<Node>>) -> (Vec<Node>, Option<Reason>) {
+    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
+    for entry in entries {
+        match entry.and_then(validate) {
+            Ok(node) => nodes.push(node),
+            Err(err) => errors.push(err),
+        }
+    }
+    let skipped = errors.iter().map(|err| format!("{err:#}")).min().map(|first| {
+        let total = nodes.len() + errors.len();
+        Reason::new(format!("{} of {total} entries skipped: {first}", errors.len())).with_help(SKIPPED_HELP)
+    });
+    (nodes, skipped)
+}
+
+fn validate(node: Node) -> Result<Node> {
+    let mut bytes = Vec::new();
+    node.encode(&mut bytes);
+    let decoded =
+        NodeList::parse(bytes).and_then(|list| list.iter().try_for_each(|record| record.to_node().map(drop)));
+    decoded.with_context(|| node.name().to_string())?;
+    Ok(node)
 }

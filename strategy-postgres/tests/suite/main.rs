@@ -4,10 +4,10 @@
 #[expect(dead_code, reason = "the end-to-end tests use more of it")]
 mod server;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use cluster_sdk::{
-    Report,
+    Registry as _, Report,
     serde_json::{Value, json},
     testing::{TestHost, TestOptions},
 };
@@ -185,6 +185,43 @@ fn certificates_and_passwords_are_verified() {
     for host in hosts {
         host.wait_for_status(|status| status.reason.is_none()).unwrap();
     }
+}
+
+/// A cookie of `mix phx.gen.secret` has 64 characters, one more than a channel of PostgreSQL 15.
+#[test]
+#[ignore = "make test-all"]
+fn a_long_channel_name_can_be_in_a_file() {
+    let (server, name) = (Postgres::start(), "c".repeat(64));
+    let file = server.write("channel", &name);
+    let host = start("a@h", json!({ "url": server.url(), "channel_name": { "file": file } }));
+    wait_for_node(&host, "a@h");
+    server.run(&format!("NOTIFY {name}, 'old@h'"));
+    wait_for_node(&host, "old@h");
+    assert!(host.statuses().iter().all(|status| status.reason.is_none()));
+}
+
+/// Only the time ends such an entry: no row changes.
+#[test]
+#[ignore = "make test-all"]
+fn the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
+    let server = Postgres::start();
+    let config = cluster_sdk::serde_json::from_value(json!({ "url": server.url() })).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        let mut store = Strategy::connect(&config, "test").await.unwrap();
+        let node = |number: usize| cluster_sdk::Node::try_new(&format!("n{number}@h")).unwrap();
+        for number in 1..=50 {
+            store.announce(&node(number), Duration::from_secs(600)).await.unwrap();
+        }
+        store.withdraw(&node(0), Duration::from_secs(600)).await.unwrap();
+        server.run("UPDATE cluster_nodes SET changed_at = 'epoch'");
+        server.run("UPDATE cluster_nodes SET expires_at = now() + interval '3 seconds' WHERE state = 'left'");
+        store.list().await.unwrap();
+        wait_until("the end", || {
+            server.run("SELECT count(*) FROM cluster_nodes WHERE expires_at + '1 s' < now()") == "1"
+        });
+        assert_eq!(store.list().await.unwrap().len(), 50);
+    });
 }
 
 /// `psql` is a node with `libcluster_postgres`: it notifies unquoted, and listens quoted.

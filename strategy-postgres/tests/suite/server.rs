@@ -39,8 +39,23 @@ impl Postgres {
         server
     }
 
+    /// Starts a streaming replica of this server.
+    pub(crate) fn standby(&self) -> Self {
+        let mut server = Self { directory: directory(), port: free_port(), process: None };
+        let options =
+            ["--no-sync", "--write-recovery-conf", "--checkpoint=fast", "--dbname", &self.url(), "--pgdata"];
+        let copied = as_user(&program("pg_basebackup")).args(options).arg(server.data()).output().unwrap();
+        assert!(copied.status.success(), "{copied:?}");
+        server.resume();
+        server
+    }
+
     pub(crate) fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
+    }
+
+    pub(crate) fn socket_directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Writes a file that the server can read. Returns its path.
@@ -68,7 +83,7 @@ impl Postgres {
         Command::new("psql")
             .args([&self.url(), "--no-psqlrc", "--tuples-only", "--no-align", "--quiet", "--command", sql])
             .env("PGCONNECT_TIMEOUT", "20")
-            .env("PGOPTIONS", "-c default_transaction_read_only=off")
+            .env("PGOPTIONS", "-c default_transaction_read_only=off -c synchronous_commit=off")
             .output()
             .unwrap_or_else(|error| panic!("psql (package postgresql-client): {error}"))
     }
@@ -100,7 +115,11 @@ impl Postgres {
         let options =
             ["fsync=off", "listen_addresses=127.0.0.1", "max_connections=400", "shared_buffers=16MB"];
         let mut command = as_user(&program("postgres"));
-        command.arg("-D").arg(self.data()).args(["-p", &self.port.to_string(), "-k", ""]);
+        command
+            .arg("-D")
+            .arg(self.data())
+            .args(["-p", &self.port.to_string(), "-k"])
+            .arg(self.socket_directory());
         let process = Process::start(command.args(options.iter().flat_map(|option| ["-c", option])));
         process.wait_for("PostgreSQL to answer", || self.psql("SELECT").status.success().then_some(()));
         self.process = Some(process);

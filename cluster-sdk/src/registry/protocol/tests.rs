@@ -123,18 +123,18 @@ impl World {
                 StoreOperation::Connect => {
                     self.connections += 1;
                     if is_down {
-                        peer.protocol.handle_failure(now, random);
+                        peer.protocol.handle_failure(false, now, random);
                     } else {
                         peer.protocol.handle_connected(now);
                     }
                 }
-                _ if is_down => peer.protocol.handle_failure(now, random),
+                _ if is_down => _ = peer.protocol.handle_failure(false, now, random),
                 StoreOperation::List => {
                     let entries = self.store.values().filter(|(_, expiry)| *expiry > now);
                     let nodes = entries.map(|(node, _)| node.clone()).collect();
                     peer.protocol.handle_list(nodes, now, random);
                 }
-                _ if self.mode == Mode::ReadOnly => peer.protocol.handle_failure(now, random),
+                _ if self.mode == Mode::ReadOnly => _ = peer.protocol.handle_failure(false, now, random),
                 StoreOperation::Announce(node, ttl) => {
                     self.store.insert(node.name().clone(), (node.clone(), now + ttl));
                     peer.protocol.handle_announced(node, now, random);
@@ -220,6 +220,61 @@ fn an_outage_causes_few_connections() {
     assert!((400..1_100).contains(&world.connections), "{}", world.connections);
 }
 
+/// Each node notices a failover at its own time: after its next operation has timed out, and after its back-off.
+#[test]
+fn nodes_that_return_late_from_an_outage_are_not_silent() {
+    let mut world = World::new(3);
+    world.until(World::all_up);
+    (world.mode, world.peers[0].is_cut_off) = (Mode::Down, true);
+    world.run(Duration::from_secs(30));
+    world.mode = Mode::Works;
+    world.run(OPERATION_TIMEOUT * 2);
+    world.peers[0].is_cut_off = false;
+    world.run(Duration::from_secs(60));
+    world.assert_no_loss();
+}
+
+#[test]
+fn a_node_that_is_killed_in_an_outage_is_down_afterwards() {
+    let mut world = World::new(3);
+    world.until(World::all_up);
+    world.mode = Mode::Down;
+    world.stop(2, false);
+    world.run(Duration::from_secs(30));
+    let now = world.now;
+    let explanation = world.peers[0].membership.explain(node(1).name(), now).unwrap();
+    assert_eq!(explanation.reported_by[0].expires_at, None);
+    world.mode = Mode::Works;
+    let took = world.until(World::all_up);
+    assert!(took < Duration::from_secs(30), "{took:?}");
+}
+
+/// The store of this test keeps the last entry, as any store does after it has lost the entries.
+#[test]
+fn an_earlier_start_is_the_member_only_after_the_later_one_has_ended() {
+    let mut world = World::new(2);
+    world.until(World::all_up);
+    world.run(Duration::from_secs(1));
+    world.start(1);
+    world.run(Duration::from_secs(10));
+    let (later, downs) = (world.store[node(1).name()].0.incarnation(), world.events(EventKind::NodeDown));
+    let incarnation =
+        |world: &World| world.peers[0].membership.snapshot().members[node(1).name()].incarnation;
+    let write = |world: &mut World, node: Node| {
+        world.store.insert(node.name().clone(), (node, world.now.instant + LEFT_TTL));
+        world.peers[0].protocol.handle_change(world.now.instant);
+    };
+    for earlier in [node(1).with_incarnation(1), node(1).with_incarnation(1).with_leaving()] {
+        write(&mut world, earlier);
+        world.run(Duration::from_secs(10));
+    }
+    assert_eq!((incarnation(&world), world.events(EventKind::NodeDown)), (later, downs));
+    world.stop(1, false);
+    write(&mut world, node(1).with_incarnation(1));
+    let took = world.until(|world| incarnation(world) == Some(1));
+    assert!(took <= INTERVAL * 3, "{took:?}");
+}
+
 #[test]
 fn deleted_entries_change_no_member() {
     let mut world = World::new(5);
@@ -252,9 +307,12 @@ fn a_killed_node_is_down_and_a_stopped_node_is_removed() {
     assert!(took <= INTERVAL, "{took:?}");
     assert_eq!((world.events(EventKind::NodeDown), world.events(EventKind::NodeLeft)), (3, 3));
 
+    let shown = world.peers[0].membership.snapshot().topologies["t"].heartbeat_timeout_ms;
+    let timeout = Duration::from_millis(shown.unwrap());
     world.stop(2, false);
     let took = world.until(World::all_up);
-    assert!((8..25).contains(&took.as_secs()), "{took:?}");
+    // The last heartbeat and the last list were each up to one interval earlier.
+    assert!((took..=took + INTERVAL * 2).contains(&timeout), "{took:?} instead of {timeout:?}");
     // It stays a member.
     assert_eq!((world.events(EventKind::NodeDown), world.events(EventKind::NodeLeft)), (5, 3));
     for index in [2, 3] {
@@ -281,6 +339,20 @@ fn notifications_cause_lists() {
     let later = now + Duration::from_secs(1);
     protocol.handle_change(later);
     assert_eq!(protocol.poll_operation(later), Some(StoreOperation::List));
+}
+
+/// PostgreSQL 15 with `idle_session_timeout`, and Redis 7 with `timeout`, close connections between two heartbeats.
+#[test]
+fn only_the_second_failure_is_an_outage() {
+    let now = start().instant;
+    let mut protocol = Protocol::new(INTERVAL, now);
+    protocol.handle_local(Some(node(1)), now);
+    protocol.handle_connected(now);
+    protocol.handle_list(Vec::new(), now, 1.0);
+    assert!(!protocol.handle_failure(false, now, 1.0));
+    assert_eq!(protocol.leave(), Some(StoreOperation::Connect));
+    assert!(protocol.handle_failure(false, now, 1.0));
+    assert_eq!(protocol.leave(), None);
 }
 
 #[test]
