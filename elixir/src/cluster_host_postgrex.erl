@@ -77,7 +77,7 @@ tls(#{ssl := List}) when is_list(List) ->
             #{server_name_indication := disable} -> 'verify-ca';
             _ -> 'verify-full'
         end,
-    case map_size(maps:without(?SSL, Ssl)) =:= 0 andalso (Mode =:= require orelse has_readable_authorities(Ssl)) of
+    case map_size(maps:without(?SSL, Ssl)) =:= 0 andalso has_authorities(Mode, Ssl) of
         true ->
             Certificate = maps:get(certfile, Ssl, nil),
             #{
@@ -93,11 +93,16 @@ tls(_) ->
     #{sslmode => disable}.
 
 %% cluster-host reads CA certificates from a file or from the system, but not from the memory of this node.
-has_readable_authorities(#{cacerts := Certificates}) ->
+%% Without a check of the name, it accepts only a file.
+has_authorities(require, _) ->
+    true;
+has_authorities('verify-ca', Ssl) ->
+    is_map_key(cacertfile, Ssl) andalso not is_map_key(cacerts, Ssl);
+has_authorities(_, #{cacerts := Certificates}) ->
     try
         Certificates =:= apply(public_key, cacerts_get, [])
     catch
         error:_ -> false
     end;
-has_readable_authorities(_) ->
+has_authorities(_, _) ->
     true.
