@@ -213,7 +213,9 @@ async fn run(shared: Rc<SidecarState>) {
                     reported = Some(error.class());
                     shared.handle_failure(&error, last.take());
                 }
-                failures = failures.saturating_add(1);
+                // A node that continues after a pause refuses one attempt, because it still handles the earlier ones.
+                failures =
+                    if was_logged == error.is_logged_by_node() { failures.saturating_add(1) } else { 1 };
                 was_logged = error.is_logged_by_node();
                 let backoff = if was_logged { LOGGED_BACKOFF } else { ATTACH_BACKOFF };
                 sleep(backoff.wait(failures, fastrand::f64())).await;

@@ -151,12 +151,12 @@ impl Session {
         }
     }
 
-    /// Reports all connections as lost, because the BEAM node has ended.
+    /// Reports all connections as lost, because the BEAM node has ended or does not answer.
     pub(super) fn end(&self) {
         let down = self.nodes.borrow().reported();
         self.report(
             &ConnectionChanges { up: vec![], down },
-            &format!("the local BEAM node {} has ended", self.name()),
+            &format!("the local BEAM node {} has ended, or does not answer", self.name()),
         );
     }
 
