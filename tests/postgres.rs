@@ -321,3 +321,26 @@ fn the_page_has_the_table_and_its_rights() {
     cluster.wait_for_counter("heartbeats", 3);
     cluster.hosts[0].wait_health("t", "running", &[]);
 }
+
+/// Regular heartbeats are a minute apart, so the entry of the killed node does not expire during the test.
+#[test]
+#[ignore = "make test-all"]
+fn a_lost_node_is_connected_again_only_if_it_still_runs() {
+    let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
+    let (config, names) = (config(&server.url(), "60s"), ["a@127.0.0.1", "b@127.0.0.1"]);
+    let service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let tcp = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+    let a = start_with_connector(&plugins, &config, names[0], &tcp);
+    let b = start(&plugins, &config, names[1]);
+    a.wait_up(&names);
+    drop(service.accept().unwrap());
+    a.wait("a new connection", |view| view.events_of("node_up", names[1]).count() == 2);
+
+    // The port stays open, as if another service had received the address.
+    b.kill();
+    let lists = a.counter("t", "lists");
+    drop(service.accept().unwrap());
+    a.wait_for("the list after the request", || (a.counter("t", "lists") > lists).then_some(()));
+    let explanation = a.get(&format!("/v1/members/{}", names[1]));
+    assert_eq!(explanation["connections"][0]["awaits_heartbeat"], true, "{explanation}");
+}

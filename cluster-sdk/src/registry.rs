@@ -2,6 +2,7 @@
 
 mod protocol;
 mod runtime;
+mod solicitation;
 
 use std::{future::Future, time::Duration};
 
@@ -23,6 +24,8 @@ use crate::{config::ConfigError, local::LocalNode};
 /// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
 /// - A node whose entry expires is silent, as if its heartbeats had ended. A node that leaves is removed
 ///   immediately.
+/// - A lost node is connected again only after it has changed its entry. The attribute `cluster-host.solicits` of the
+///   entries requests this change. Members do not show the attribute.
 /// - An invalid entry is skipped. The topology shows the reason.
 /// - If two processes use one name, the later one is the member. The topology of the other shows the conflict.
 /// - `cluster-host discover` and `doctor` only read.

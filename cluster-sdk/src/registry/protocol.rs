@@ -21,6 +21,8 @@ use std::{
 
 use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
 
+use super::solicitation::{Solicitations, node_of};
+
 /// Time for which the mark of a node that left is kept. A crashed node stays a member for the same time.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
 /// Longest duration of an operation.
@@ -53,7 +55,7 @@ pub(super) struct Protocol {
     /// Failures since everything worked.
     failures: u32,
     health: Health,
-    /// Local node, while it is part of the cluster.
+    /// Entry of the local node, while the node is part of the cluster.
     local: Option<Node>,
     /// Local node as the store has it.
     announced: Option<Node>,
@@ -63,6 +65,7 @@ pub(super) struct Protocol {
     rival: Option<u64>,
     /// Nodes of recent lists, each with the time of the last list that contained it.
     peers: BTreeMap<NodeName, (Node, Instant)>,
+    solicitations: Solicitations,
     /// Time to live of the last report.
     reported_ttl: Option<Duration>,
     reports: VecDeque<Report>,
@@ -111,6 +114,7 @@ impl Protocol {
             former: None,
             rival: None,
             peers: BTreeMap::new(),
+            solicitations: Solicitations::default(),
             reported_ttl: None,
             reports: VecDeque::new(),
             burst: Burst { since: now, lists: 0, is_changed: false },
@@ -136,6 +140,11 @@ impl Protocol {
 
     /// Handles the local node: `None` while it is not part of the cluster.
     pub(super) fn handle_local(&mut self, local: Option<Node>, now: Instant) {
+        let local = local.map(|local| {
+            // The names in the attribute change only together with its counter.
+            let entry = self.local.take().filter(|entry| node_of(entry) == local);
+            entry.unwrap_or_else(|| self.solicitations.entry(&local))
+        });
         if let Some(local) = &local {
             let is_other = |node: &mut Node| node.name() != local.name();
             let former = self.announced.take_if(is_other).or_else(|| self.former.take());
@@ -147,6 +156,22 @@ impl Protocol {
             *announce_at = now;
         }
         self.local = local;
+    }
+
+    /// Handles [`LocalNode::solicited`](crate::LocalNode::solicited).
+    pub(super) fn handle_solicited(&mut self, solicited: BTreeMap<String, u64>, now: Instant) {
+        if self.solicitations.handle_solicited(solicited) {
+            self.handle_change(now);
+        }
+        self.update_entry(now);
+    }
+
+    /// Announces the local node immediately if it has to request a heartbeat, or to answer such a request.
+    fn update_entry(&mut self, now: Instant) {
+        if self.solicitations.take_change() {
+            let local = self.local.take();
+            self.handle_local(local.as_ref().map(node_of), now);
+        }
     }
 
     pub(super) fn handle_connected(&mut self, now: Instant) {
@@ -220,6 +245,7 @@ impl Protocol {
         let is_rival = |node: &&Node| self.local.as_ref().is_some_and(|local| has_priority(node, local));
         self.rival = nodes.iter().find(is_rival).and_then(Node::incarnation);
         let (upserts, removals) = self.compare(nodes, now);
+        self.update_entry(now);
         let ttl = self.ttl(now);
         // Changes without nodes do not change the time to live.
         if is_first || (upserts.is_empty() && ttl != self.reported_ttl) {
@@ -244,15 +270,22 @@ impl Protocol {
             if known.is_some_and(is_displaced) {
                 continue;
             }
-            if !node.is_leaving() {
-                living.push(node.clone());
-            } else if known.is_none_or(|(known, _)| *known != node) {
-                left.push(node.clone());
+            let is_changed = known.is_none_or(|(known, _)| *known != node);
+            if is_changed {
+                self.solicitations.handle_change(&node, self.local.as_ref());
+            }
+            // Without an own entry there is no request. Nodes of libcluster have no incarnation, and do not answer.
+            let can_answer = self.local.is_some() && node.incarnation().is_some();
+            if node.is_leaving() {
+                left.extend(is_changed.then(|| node.clone()));
+            } else if !(can_answer && self.solicitations.is_unanswered(node.name().as_str())) {
+                living.push(node_of(&node));
             }
             self.peers.insert(node.name().clone(), (node, now));
         }
         let kept = if is_working { self.patience() + REPORT_DELAY } else { LEFT_TTL };
         self.peers.retain(|_, (_, at)| now < *at + kept);
+        self.solicitations.retain(&self.peers);
         (living, left)
     }
 

@@ -178,7 +178,8 @@ impl Session {
     }
 
     fn handle_local(&mut self) {
-        let LocalNode { cluster, name, incarnation, addresses, attributes, present, .. } = self.ctx.local();
+        let LocalNode { cluster, name, incarnation, addresses, attributes, present, solicited } =
+            self.ctx.local();
         self.cluster = cluster;
         let node = name.filter(|_| present).map(|name| {
             let node = Node::new(name).with_incarnation(incarnation);
@@ -186,6 +187,7 @@ impl Session {
             node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())))
         });
         self.protocol.handle_local(node, now());
+        self.protocol.handle_solicited(solicited, now());
     }
 
     fn handle_failure(&mut self, err: &anyhow::Error) {

@@ -371,3 +371,25 @@ fn a_new_name_replaces_the_old_one() {
     protocol.handle_local(None, now);
     assert_eq!((protocol.poll_operation(now), protocol.leave()), (None, None));
 }
+
+/// libcluster_postgres 0.2 connects a node only when its heartbeat arrives.
+#[test]
+fn a_lost_node_is_reported_again_only_if_it_answers() {
+    for is_running in [true, false] {
+        let mut world = World::new(3);
+        world.until(World::all_up);
+        world.peers[1].is_running = is_running;
+        let (lost_at, solicited) = (world.now, BTreeMap::from([(node(1).name().to_string(), 1)]));
+        world.peers[0].protocol.handle_solicited(solicited, lost_at.instant);
+        world.run(INTERVAL * 3);
+        let explanation = world.peers[0].membership.explain(node(1).name(), world.now).unwrap();
+        assert_eq!(explanation.reported_by[0].renewed_at > lost_at.wall, is_running);
+
+        let entries =
+            |world: &World| world.store.values().map(|(entry, _)| entry.clone()).collect::<Vec<_>>();
+        let before = entries(&world);
+        world.run(INTERVAL * 3);
+        assert_eq!(entries(&world), before, "requests and answers end");
+        assert_eq!(world.events(EventKind::NodeUpdated), 0, "members do not show them");
+    }
+}
