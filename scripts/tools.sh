@@ -21,7 +21,7 @@ has() {
     # Root of a user namespace cannot become another user.
     root) setpriv --reuid=12345 --regid=12345 --clear-groups true ;;
     *) command -v "$1" ;;
-    esac &>/dev/null
+    esac </dev/null &>/dev/null
 }
 
 # NEED: prints how to provide a tool or a permission.
