@@ -1,6 +1,6 @@
 //! Local node: its state for strategies and connectors, and reports about it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_core::{NodeName, Reason};
 use serde::{Deserialize, Serialize};
@@ -37,11 +37,8 @@ pub struct LocalNode {
     /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of the
     /// strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection is made again
     /// only after the next regular heartbeat.
-    ///
-    /// The value is the time since which the node is unreachable, in milliseconds since 1970. It stays the same if a
-    /// name returns after a failed attempt.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub solicited: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub solicited: BTreeSet<String>,
 }
 
 /// Identity of the local node, reported by a connector with
@@ -128,7 +125,7 @@ impl Default for LocalNode {
             addresses: Vec::new(),
             attributes: BTreeMap::new(),
             present: true,
-            solicited: BTreeMap::new(),
+            solicited: BTreeSet::new(),
         }
     }
 }

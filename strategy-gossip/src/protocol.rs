@@ -108,9 +108,8 @@ impl Protocol {
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
     pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
         let name = local.name.clone().filter(|_| local.present);
-        let new = local.solicited.keys().filter(|name| !self.local.solicited.contains_key(*name));
-        self.solicitations.extend(new.cloned());
-        self.solicitations.retain(|name| local.solicited.contains_key(name));
+        self.solicitations.extend(local.solicited.difference(&self.local.solicited).cloned());
+        self.solicitations.retain(|name| local.solicited.contains(name));
         let previous = std::mem::replace(&mut self.local.solicited, local.solicited.clone());
         let is_only_solicited = previous != local.solicited && self.local == local;
         // libcluster ignores solicitations, but connects the sender of a heartbeat.

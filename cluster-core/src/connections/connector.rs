@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Instant, UNIX_EPOCH},
+    time::Instant,
 };
 
 use super::{
@@ -138,14 +138,10 @@ impl Connector {
         &self.unmanaged
     }
 
-    /// Returns the entries of [`Membership::solicited`](crate::Membership::solicited).
-    pub(crate) fn solicited(&self) -> impl Iterator<Item = (String, u64)> {
-        self.solicited.iter().filter_map(|node| {
-            let connection = self.connections.get(node).filter(|it| it.failures <= SOLICITED_FAILURES_MAX)?;
-            let since_1970 =
-                connection.down_since.and_then(|since| since.wall.duration_since(UNIX_EPOCH).ok());
-            Some((node.to_string(), u64::try_from(since_1970.unwrap_or_default().as_millis()).ok()?))
-        })
+    /// Returns the nodes from which a strategy should request a heartbeat.
+    pub(crate) fn solicited(&self) -> impl Iterator<Item = &NodeName> {
+        let is_worthwhile = |connection: &Connection| connection.failures <= SOLICITED_FAILURES_MAX;
+        self.solicited.iter().filter(move |node| self.connections.get(*node).is_some_and(is_worthwhile))
     }
 
     pub(crate) fn reachability(&self, node: &NodeName) -> Reachability {

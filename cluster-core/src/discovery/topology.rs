@@ -49,7 +49,7 @@ pub(crate) struct Topology {
     /// Last answer of each part of the source, or of the source if it has no parts.
     pub(super) answers: Vec<Answer>,
     /// The strategy has started, and has to report a list before it reports changes.
-    pub(super) awaits_list: bool,
+    pub(crate) awaits_list: bool,
     /// The nodes of the source are known: each part of it has answered, or they were restored.
     pub(crate) has_answered: bool,
     /// The source reports the local node as leaving.
@@ -188,8 +188,8 @@ impl Topology {
     pub(crate) fn allows_attempt(&self, name: &NodeName, due: Instant, now: Instant) -> bool {
         let Some(node) = self.nodes.get(name) else { return false };
         if self.ttl.is_none() {
-            // Until the first report, it is unknown whether reports expire.
-            return !(self.awaits_list && self.health.0 == Health::Starting);
+            // Until the first report, it is unknown whether reports expire. A source that fails sends none.
+            return !(self.awaits_list && matches!(self.health.0, Health::Starting | Health::Running));
         }
         let at = self.reported_at(node);
         node.status == Status::Confirmed && at >= due && now <= later(at, ANNOUNCEMENT_AGE_MAX)

@@ -21,7 +21,7 @@ mod status;
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -534,11 +534,14 @@ impl Membership {
 
     /// Returns up to [`SOLICITED_MAX`] nodes that are connected as soon as they announce themselves. A strategy can
     /// request this announcement, so that a lost connection does not wait for the next regular heartbeat.
-    ///
-    /// Each name has the time since which the node is unreachable, in milliseconds since 1970, or 0 if that is unknown.
     #[must_use]
-    pub fn solicited(&self) -> BTreeMap<String, u64> {
-        self.connectors.values().flat_map(Connector::solicited).take(SOLICITED_MAX).collect()
+    pub fn solicited(&self) -> BTreeSet<String> {
+        self.connectors
+            .values()
+            .flat_map(Connector::solicited)
+            .take(SOLICITED_MAX)
+            .map(NodeName::to_string)
+            .collect()
     }
 
     /// Returns the name of the local node.

@@ -4,7 +4,7 @@
 //! configuration, and it runs as long as the daemon does.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -50,7 +50,7 @@ impl LocalNodeTracker {
     }
 
     /// Sets the nodes whose announcement the membership waits for.
-    pub(crate) fn set_solicited(&mut self, nodes: BTreeMap<String, u64>) {
+    pub(crate) fn set_solicited(&mut self, nodes: BTreeSet<String>) {
         self.local.solicited = nodes;
     }
 

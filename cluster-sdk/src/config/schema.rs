@@ -69,10 +69,12 @@ impl<'a> SchemaNode<'a> {
         properties.flat_map(|properties| properties.keys().map(String::as_str)).collect()
     }
 
-    /// Returns the first line of the documentation of the field.
+    /// Returns the first line of the documentation of the field, without a sentence that continues in the next line.
     pub(super) fn description(&self) -> Option<&'a str> {
         let text = self.schemas.first()?.get("description")?.as_str()?;
-        text.lines().next().filter(|line| !line.is_empty())
+        let line = text.lines().next().filter(|line| !line.is_empty())?;
+        let is_cut = !line.ends_with('.') && text.lines().nth(1).is_some_and(|next| !next.is_empty());
+        Some(line.rsplit_once(". ").filter(|_| is_cut).map_or(line, |(sentences, _)| sentences))
     }
 
     /// Describes the allowed values.

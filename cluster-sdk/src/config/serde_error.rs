@@ -80,6 +80,10 @@ fn in_words(text: &str) -> String {
         return if is_table { "expected a table, found a list".to_owned() } else { text.to_owned() };
     };
     let expected = expected_in_words(expected);
+    if expected == "a table" && found.starts_with("string ") {
+        // The string may be a header with a secret.
+        return "expected a table, found a string".to_owned();
+    }
     let hint = if is_quoted_needlessly(found, &expected) { ": write it without quotes" } else { "" };
     format!("expected {expected}, found {}{hint}", found_in_words(found))
 }

@@ -196,12 +196,12 @@ fn errors_describe_the_allowed_values() {
         port: expected a whole number from 0 to 65535, found a table
         port: expected a whole number from 0 to 65535, found nothing
         port: expected a whole number from 0 to 65535, found string "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
-        tls: expected a table, found string "x"
+        tls: expected a table, found a string
         calls[0]: expected a string or a table, found 5
         calls: expected a list, found a table
         source: expected a string or a table with `file`
         expected a table, found a list
-        expected a table, found string "text"
+        expected a table, found a string
     "#]].assert_eq(&wrong.map(lines).concat());
 }
 

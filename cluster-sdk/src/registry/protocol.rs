@@ -15,7 +15,7 @@
 mod tests;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
@@ -159,7 +159,7 @@ impl Protocol {
     }
 
     /// Handles [`LocalNode::solicited`](crate::LocalNode::solicited).
-    pub(super) fn handle_solicited(&mut self, solicited: BTreeMap<String, u64>, now: Instant) {
+    pub(super) fn handle_solicited(&mut self, solicited: BTreeSet<String>, now: Instant) {
         if self.solicitations.handle_solicited(solicited) {
             self.handle_change(now);
         }
@@ -285,7 +285,6 @@ impl Protocol {
         }
         let kept = if is_working { self.patience() + REPORT_DELAY } else { LEFT_TTL };
         self.peers.retain(|_, (_, at)| now < *at + kept);
-        self.solicitations.retain(&self.peers);
         (living, left)
     }
 

@@ -2,11 +2,11 @@
 //!
 //! The entry of a crashed node stays until it expires, and a renewal does not change an entry. So a list does not show
 //! that a lost node still runs. A node that has lost another one names it in an attribute of its own entry. The other
-//! node then changes its entry, and only that change allows an attempt to connect. This happens once for each loss.
+//! node then changes its entry, and only that change allows an attempt to connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_core::{NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeName};
+use cluster_core::{NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node};
 
 /// Key of the attribute. Its first line is a counter, and each further line is the name of a lost node.
 const ATTRIBUTE: &str = "cluster-host.solicits";
@@ -19,38 +19,27 @@ pub(super) struct Solicitations {
     count: u64,
     /// Value of `count` at the last call of [`Solicitations::take_change`].
     taken: u64,
-    /// Keys of [`LocalNode::solicited`](crate::LocalNode::solicited).
-    current: BTreeSet<String>,
-    /// Last loss of each node that has an entry.
-    losses: BTreeMap<String, Loss>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Loss {
-    /// Time of the loss, in milliseconds since 1970.
-    at: u64,
-    /// Whether the entry of the node has changed since then.
-    is_answered: bool,
+    /// Names in [`LocalNode::solicited`](crate::LocalNode::solicited), each with whether its entry has changed since
+    /// the request.
+    is_answered: BTreeMap<String, bool>,
 }
 
 impl Solicitations {
     /// Handles [`LocalNode::solicited`](crate::LocalNode::solicited). Returns whether it has a new name.
-    pub(super) fn handle_solicited(&mut self, solicited: BTreeMap<String, u64>) -> bool {
-        let has_new = solicited.keys().any(|name| !self.current.contains(name));
-        self.current = solicited.keys().cloned().collect();
-        for (name, at) in solicited {
-            if self.losses.get(&name).is_none_or(|loss| loss.at != at) {
-                self.losses.insert(name, Loss { at, is_answered: false });
-                self.count += 1;
-            }
+    pub(super) fn handle_solicited(&mut self, solicited: BTreeSet<String>) -> bool {
+        self.is_answered.retain(|name, _| solicited.contains(name));
+        let has_new = solicited.len() > self.is_answered.len();
+        for name in solicited {
+            self.is_answered.entry(name).or_insert(false);
         }
+        self.count += u64::from(has_new);
         has_new
     }
 
     /// Handles an entry of another node that is new or has changed.
     pub(super) fn handle_change(&mut self, entry: &Node, local: Option<&Node>) {
-        if let Some(loss) = self.losses.get_mut(entry.name().as_str()) {
-            loss.is_answered = true;
+        if let Some(is_answered) = self.is_answered.get_mut(entry.name().as_str()) {
+            *is_answered = true;
         }
         let values = entry.attributes().filter(|(key, _)| *key == ATTRIBUTE);
         let mut names = values.flat_map(|(_, value)| value.lines());
@@ -66,18 +55,13 @@ impl Solicitations {
 
     /// Whether the node is lost, and has not answered yet.
     pub(super) fn is_unanswered(&self, name: &str) -> bool {
-        self.current.contains(name) && self.losses.get(name).is_some_and(|loss| !loss.is_answered)
-    }
-
-    /// Keeps only the losses of nodes that are solicited or have an entry.
-    pub(super) fn retain<T>(&mut self, entries: &BTreeMap<NodeName, T>) {
-        self.losses.retain(|name, _| self.current.contains(name) || entries.contains_key(name.as_str()));
+        self.is_answered.get(name) == Some(&false)
     }
 
     /// Returns the entry of the local node. Without room for the attribute, lost nodes are connected again after their
     /// time to live.
     pub(super) fn entry(&self, local: &Node) -> Node {
-        let names = self.current.iter().filter(|name| self.is_unanswered(name)).take(NAMES_MAX);
+        let names = self.is_answered.keys().filter(|name| self.is_unanswered(name)).take(NAMES_MAX);
         let value = names.fold(self.count.to_string(), |value, name| value + "\n" + name);
         let has_room = local.addresses().count() + local.attributes().count() + 2 < NODE_ENTRIES_MAX
             && local.entry_bytes().len() + value.len() < NODE_BYTES_MAX / 2;

@@ -146,7 +146,7 @@ fn check_connections(world: &World) {
     }
     for topology in membership.topologies.values() {
         // Other topologies connect a node only after a report.
-        let is_list = topology.ttl.is_none() && topology.health.0 != crate::Health::Starting;
+        let is_list = topology.ttl.is_none() && !topology.awaits_list;
         let Some(id) = topology.spec.connector.filter(|_| is_list) else { continue };
         let is_silent = |node| topology.get(node).unwrap().absence() == Some(Absence::Silent);
         for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {

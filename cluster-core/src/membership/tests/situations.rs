@@ -502,6 +502,8 @@ fn a_node_of_another_cluster_gets_the_name_of_a_crashed_node() {
         cluster.wait(3);
         cluster.beat("");
         cluster.restart();
+        // A strategy can report its health before its first list.
+        cluster.listened();
         cluster.wait(1);
         cluster.listen();
         cluster.beat("a");

@@ -379,7 +379,7 @@ fn a_lost_node_is_reported_again_only_if_it_answers() {
         let mut world = World::new(3);
         world.until(World::all_up);
         world.peers[1].is_running = is_running;
-        let (lost_at, solicited) = (world.now, BTreeMap::from([(node(1).name().to_string(), 1)]));
+        let (lost_at, solicited) = (world.now, BTreeSet::from([node(1).name().to_string()]));
         world.peers[0].protocol.handle_solicited(solicited, lost_at.instant);
         world.run(INTERVAL * 3);
         let explanation = world.peers[0].membership.explain(node(1).name(), world.now).unwrap();
