@@ -17,7 +17,7 @@ defmodule ClusterHost do
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
-  | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 5000. With 0, the start does not wait. |
+  | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Default: none; without a program in this package, `/usr/lib/cluster-host/plugins`. |
 

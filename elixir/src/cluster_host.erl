@@ -46,6 +46,8 @@
     requests = #{} :: #{pid() => map()},
     %% Members that may be paused, because their connection was lost or the last attempt got no answer.
     suspects = #{} :: #{binary() => true},
+    %% Members that stopped in an orderly way, and have not connected since.
+    stopped = #{} :: #{binary() => true},
     telemetry :: pid(),
     %% Beginning of an incomplete line.
     line = [] :: iodata(),
@@ -68,7 +70,7 @@
 child_spec(Options) ->
     #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}, type => supervisor}.
 
--spec start_link(options()) -> {ok, pid()} | ignore | {error, {invalid_configuration, binary()} | term()}.
+-spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration, binary()} | term()}.
 start_link(Options) ->
     cluster_host_instance:start_link(Options).
 
@@ -118,7 +120,11 @@ explain(Node) ->
 
 -spec explain(instance(), node()) -> binary().
 explain(Instance, Node) ->
-    gen_server:call(cluster_host_instance:server(Instance), {explain, atom_to_binary(Node, utf8)}).
+    try
+        gen_server:call(cluster_host_instance:server(Instance), {explain, atom_to_binary(Node, utf8)})
+    catch
+        exit:{timeout, _} -> <<"cluster-host does not answer: it is started again if this lasts">>
+    end.
 
 init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
@@ -134,13 +140,14 @@ init({Given, Starter}) ->
     }}.
 
 handle_call(members, _From, #state{members = Members} = State) ->
-    {reply, lists:map(fun cluster_host_event:member/1, maps:values(Members)), State};
+    {reply, correct(lists:map(fun cluster_host_event:member/1, maps:values(Members)), State), State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) when is_map_key(Pid, Subscribers) ->
     {reply, ok, State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) ->
     {reply, ok, State#state{subscribers = Subscribers#{Pid => monitor(process, Pid)}}};
 handle_call({explain, _}, _From, #state{port = undefined} = State) ->
-    {reply, ?NOT_RUNNING, State};
+    IsIdle = cluster_host_config:is_idle(cluster_host_secret:reveal(State#state.options)),
+    {reply, case IsIdle of true -> <<"cluster-host does not run: query is :ignore">>; false -> ?NOT_RUNNING end, State};
 handle_call({explain, Node}, From, #state{explaining = Explaining} = State) ->
     send(#{type => explain, node => Node}, State),
     {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}};
@@ -149,11 +156,14 @@ handle_call(_, _From, State) ->
 
 handle_cast({result, Pid, Result}, State) ->
     {noreply, finish_request(Pid, Result, State)};
+handle_cast({stopping, Node}, #state{members = Members, stopped = Stopped} = State) when is_map_key(Node, Members) ->
+    {noreply, State#state{stopped = Stopped#{Node => true}}};
 handle_cast(_, State) ->
     {noreply, State}.
 
 handle_info(start, #state{port = undefined} = State) ->
-    case {is_alive(), is_stopping()} of
+    IsIdle = cluster_host_config:is_idle(cluster_host_secret:reveal(State#state.options)),
+    case {is_alive(), IsIdle orelse is_stopping()} of
         {true, false} ->
             {noreply, start(State)};
         {false, false} ->
@@ -176,7 +186,8 @@ handle_info({'EXIT', Port, Reason}, #state{port = Port} = State) ->
 handle_info({'EXIT', Pid, _}, #state{telemetry = Pid} = State) ->
     {noreply, State#state{telemetry = cluster_host_telemetry:start_link()}};
 handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_map_key(Pid, Requests) ->
-    {noreply, finish_request(Pid, #{error => <<"the process of the function ended: ", (reason(Reason))/binary>>}, State)};
+    Error = <<"the process of the function ended: ", (cluster_host_connector:tag(Reason))/binary>>,
+    {noreply, finish_request(Pid, #{error => Error}, State)};
 handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
     Continued = continued(State),
@@ -186,7 +197,7 @@ handle_info({nodeup, Node, _}, State) when Node =:= node() ->
     {noreply, State};
 handle_info({nodeup, Node, _}, State) ->
     send(#{type => connection_up, node => Node}, State),
-    {noreply, set_suspect(atom_to_binary(Node, utf8), false, State)};
+    {noreply, forget(atom_to_binary(Node, utf8), State)};
 %% The distribution was stopped. The process starts again when the node has a name again.
 handle_info({nodedown, Node, _}, #state{local = Node, members = Members} = State) ->
     {noreply, lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{}))};
@@ -201,6 +212,8 @@ handle_info(_, State) ->
 terminate(_Reason, #state{port = Port} = State) ->
     case is_port(Port) andalso is_stopping() of
         true ->
+            %% Most strategies have no leave message.
+            gen_server:abcast(nodes(connected), ?MODULE, {stopping, atom_to_binary(node(), utf8)}),
             send(#{type => leave}, State),
             receive
                 {Port, {exit_status, _}} -> ok
@@ -210,6 +223,20 @@ terminate(_Reason, #state{port = Port} = State) ->
             ok
     end,
     close(State).
+
+%% While the process does not answer, its members can be out of date. If all topologies have the usual functions, the connections
+%% of Erlang show which members are no longer up.
+correct(Members, #state{port = Port, unanswered_ticks = 0}) when is_port(Port) ->
+    Members;
+correct(Members, #state{functions = Hidden}) ->
+    #{nil := Usual} = Functions = cluster_host_secret:reveal(Hidden),
+    IsUsual = lists:usort(maps:values(Functions)) =:= [Usual],
+    Connected = maps:from_keys(nodes([this, connected]), true),
+    Correct = fun
+        (#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) -> Member#{state := down};
+        (Member) -> Member
+    end,
+    lists:map(Correct, Members).
 
 is_stopping() ->
     element(1, init:get_status()) =:= stopping.
@@ -303,7 +330,9 @@ handle_line(Line, State) ->
     end.
 
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text}, State) ->
-    logger:log(log_level(Level), "cluster-host: ~ts", [Text]),
+    IsExpected = Level =:= <<"warn">> andalso is_about_stopped_node(Text, State),
+    cluster_host_config:applies(Text, cluster_host_secret:reveal(State#state.options)) andalso
+        logger:log(case IsExpected of true -> info; false -> log_level(Level) end, "cluster-host: ~ts", [Text]),
     State;
 handle_message(#{<<"type">> := <<"pong">>}, State) ->
     State#state{unanswered_ticks = 0};
@@ -336,7 +365,7 @@ handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{membe
     [Pid ! {?MODULE, Translated} || Pid <- maps:keys(State#state.subscribers)],
     cluster_host_telemetry:notify(State#state.telemetry, Translated),
     case Member of
-        nil -> set_suspect(Node, false, State#state{members = maps:remove(Node, Members)});
+        nil -> forget(Node, State#state{members = maps:remove(Node, Members)});
         _ -> State#state{members = Members#{Node => Member}}
     end.
 
@@ -349,6 +378,13 @@ finish_request(Pid, Result, State) ->
         error ->
             State
     end.
+
+is_about_stopped_node(Line, #state{stopped = Stopped}) ->
+    lists:any(fun(Node) -> is_map_key(Node, Stopped) end, [Node || <<"node=", Node/binary>> <- string:split(Line, " ", all)]).
+
+%% Forgets how the last connection of a node ended.
+forget(Node, #state{stopped = Stopped} = State) ->
+    set_suspect(Node, false, State#state{stopped = maps:remove(Node, Stopped)}).
 
 set_suspect(Node, true, #state{members = Members, suspects = Suspects} = State) when is_map_key(Node, Members) ->
     State#state{suspects = Suspects#{Node => true}};

@@ -2,7 +2,7 @@
 %%
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
--export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1]).
+-export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_idle/1, applies/2]).
 -export([table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -34,28 +34,48 @@
 -define(TABLES, [
     api, attributes, config, env, erlang, headers, node, opts, plugins, process, prune, ready, reload, retry, state, stdio, tls
 ]).
-%% Default of `start_timeout`: the default time limit of one connection attempt.
--define(START_TIMEOUT_MS, 5000).
+%% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA queries.
+-define(START_TIMEOUT_MS, 10000).
 
 %% Returns the options as a map. The argument can also be that of libcluster's supervisor, or that of dns_cluster.
--spec options(term()) -> map() | ignore.
+-spec options(term()) -> map().
 options([Topologies]) when not is_tuple(Topologies) ->
     options([Topologies, []]);
 options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
     options((maps:with(?OWN_OPTIONS, table([options], Supervisor)))#{topologies => Topologies});
 options(Argument) ->
     Defaults = #{start_timeout => ?START_TIMEOUT_MS, start_cookie => erlang:get_cookie()},
-    case maps:merge(Defaults, table([options], Argument)) of
-        #{start_timeout := Timeout} when not is_integer(Timeout); Timeout < 0 ->
-            invalid([start_timeout], "expected a number of milliseconds", []);
+    IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
+    Given = maps:filter(IsSet, table([options], Argument)),
+    maps:foreach(fun check_option/2, Given),
+    case maps:merge(Defaults, Given) of
         #{query := ignore} = Options when not is_map_key(topologies, Options) ->
-            ignore;
+            Options;
         #{query := _} = Options ->
             {Topologies, Rest} = cluster_host_dns_cluster:take_topologies(Options),
             Rest#{topologies => Topologies ++ topologies(Options)};
         Options ->
             Options
     end.
+
+check_option(start_timeout, Timeout) when not is_integer(Timeout); Timeout < 0 ->
+    invalid([start_timeout], "expected a number of milliseconds", []);
+check_option(name, Name) when not is_atom(Name), not is_tuple(Name) ->
+    invalid([name], "expected an atom, such as Shop.Cluster", []);
+check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
+    is_text(Path) orelse io_lib:printable_unicode_list(Path) orelse invalid([Key], "expected a path as a string", []);
+check_option(_, _) ->
+    true.
+
+%% Returns whether the instance runs without cluster-host. `options/1` removes each other `query`.
+-spec is_idle(map()) -> boolean().
+is_idle(Options) ->
+    maps:get(query, Options, nil) =:= ignore.
+
+%% Returns whether a warning of cluster-host is true for the instance. cluster-host does not receive the delegated topologies.
+-spec applies(binary(), map()) -> boolean().
+applies(Warning, Options) ->
+    string:find(Warning, "topologies: without a topology") =:= nomatch orelse delegated(Options) =:= [].
 
 %% Returns the program and the directory of further plugins. The program of this package has the plugins of cluster-host.
 -spec program(map()) -> {file:filename_all(), file:filename_all()}.

@@ -1,6 +1,6 @@
 %% Connects and disconnects nodes when cluster-host requests it.
 -module(cluster_host_connector).
--export([run/2]).
+-export([run/2, tag/1]).
 
 %% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that it is connected to.
 %% Over a new connection, these reports make `global` disconnect the healthy nodes from each other. This is the time that the
@@ -56,7 +56,7 @@ connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
     case {call(Connect, [Node]), Probed} of
         {true, _} -> #{};
         {false, _} when Probed =/= unknown -> #{error => unreachable_reason(Node, Probed)};
-        {Other, _} -> #{error => text("~ts returned ~0tP", [function_name(Module, Function, [Node | Arguments]), Other, 10])}
+        {Other, _} -> #{error => text("~ts returned ~ts", [function_name(Module, Function, [Node | Arguments]), tag(Other)])}
     end.
 
 node_name(#{<<"node">> := Node}) ->
@@ -86,9 +86,23 @@ unreachable_reason(Node, Probed) ->
 failure(error, undef, [{Module, Function, Arguments, _} | _]) ->
     text("the function ~ts does not exist", [function_name(Module, Function, Arguments)]);
 failure(Class, Reason, [{Module, Function, Arguments, _} | _]) ->
-    text("~ts failed: ~ts ~0tP", [function_name(Module, Function, Arguments), Class, Reason, 10]);
+    text("~ts failed: ~ts ~ts", [function_name(Module, Function, Arguments), Class, tag(Reason)]);
 failure(Class, Reason, _) ->
-    text("~ts ~0tP", [Class, Reason, 10]).
+    text("~ts ~ts", [Class, tag(Reason)]).
+
+%% Returns the tag of a reason, or the name of an exception of Elixir. The rest can contain the arguments of a function.
+-spec tag(term()) -> binary().
+tag(#{'__struct__' := Module}) when is_atom(Module) -> module_name(Module);
+tag({error, Reason}) -> text("error ~ts", [tag(Reason)]);
+tag(Tuple) when tuple_size(Tuple) > 0 -> tag(element(1, Tuple));
+tag(Atom) when is_atom(Atom) -> atom_to_binary(Atom, utf8);
+tag(_) -> <<"(value not shown)">>.
+
+module_name(Module) ->
+    case atom_to_binary(Module, utf8) of
+        <<"Elixir.", Name/binary>> -> Name;
+        Name -> Name
+    end.
 
 function_name(Module, Function, Arguments) when is_list(Arguments) ->
     function_name(Module, Function, length(Arguments));

@@ -10,11 +10,9 @@
 -define(CHECK_MS_MAX, 30000).
 
 %% Checks the options, and returns after the first connection attempts.
--spec start_link(term()) -> {ok, pid()} | ignore | {error, {invalid_configuration, binary()} | term()}.
+-spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration, binary()} | term()}.
 start_link(Argument) ->
     try checked_options(cluster_host_secret:reveal(Argument)) of
-        ignore ->
-            ignore;
         Options ->
             Hidden = cluster_host_secret:hide(Options),
             case maps:get(name, Options, nil) of
@@ -75,15 +73,11 @@ start_libcluster(Hidden) ->
     apply('Elixir.Cluster.Supervisor', start_link, [[cluster_host_config:delegated(cluster_host_secret:reveal(Hidden)), []]]).
 
 checked_options(Argument) ->
-    case cluster_host_config:options(Argument) of
-        ignore ->
-            ignore;
-        Options ->
-            Errors = check(Options),
-            Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
-            [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
-            Options
-    end.
+    Options = cluster_host_config:options(Argument),
+    Errors = case cluster_host_config:is_idle(Options) of true -> []; false -> check(Options) end,
+    Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
+    [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
+    Options.
 
 %% Returns the errors that cluster-host finds. If it cannot run on this system, there are none, and the server logs the reason.
 check(Options) ->

@@ -27,6 +27,8 @@
     'Elixir.LibclusterPostgres.Strategy' =>
         {postgres, [url, password, sslmode, ca_file, client_cert, client_key, channel_name, cluster]}
 }).
+%% Names of modules that are more similar differ in about one character.
+-define(SIMILARITY_MIN, 0.96).
 -define(TOPOLOGY_KEYS, [strategy, config, connect, disconnect, list_nodes]).
 %% A selector for all objects, because none has this label. cluster-host refuses an empty selector.
 -define(ALL_OBJECTS, <<"!cluster-host/never-set">>).
@@ -92,14 +94,22 @@ ignored(Keys) -> [["options are ignored: ", lists:join(", ", lists:map(fun clust
 
 delegate(Path, Module, Written) ->
     <<"Elixir.", Name/binary>> = text(Module),
+    Similar = [Pair || not is_map_key(Module, ?MODULES), {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN],
     case {code:ensure_loaded('Elixir.Cluster.Supervisor'), code:ensure_loaded(Module)} of
         {{module, _}, {module, _}} ->
             #{delegated => Written};
+        {_, {error, _}} when Similar =/= [] ->
+            invalid(Path, "the module ~ts does not exist; did you mean ~ts?", [Name, element(2, lists:max(Similar))]);
         {{module, _}, _} ->
             invalid(Path, "needs the module ~ts, which does not exist; check its name, or add its package to your dependencies", [Name]);
         _ ->
             invalid(Path, "only libcluster can run ~ts with this configuration; check it, or add libcluster to your dependencies", [Name])
     end.
+
+%% Returns the Jaro similarity of a name to each translated module. Erlang has no function for it before OTP 27.
+similarities(Name) ->
+    Known = [Other || <<"Elixir.", Other/binary>> <- lists:map(fun cluster_host_config:text/1, maps:keys(?MODULES))],
+    [{String:jaro_distance(Name, Other), Other} || {module, String} <- [code:ensure_loaded('Elixir.String')], Other <- Known].
 
 config(Strategy, #{resolver := Resolver}, _) when
     is_function(Resolver), Strategy =:= dns orelse Strategy =:= kubernetes_dns orelse Strategy =:= kubernetes_dns_srv

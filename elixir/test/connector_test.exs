@@ -35,7 +35,10 @@ defmodule ConnectorTest do
     for {connect, reason} <- [
           {{Shop.Cluster, :connect, ["secret"]}, "the function Shop.Cluster.connect/2 does not exist"},
           {{:erlang, :is_integer, []}, "erlang:is_integer/1 returned false"},
-          {{:erlang, :element, ["secret"]}, "erlang:element/2 failed: error badarg"}
+          {{:erlang, :element, ["secret"]}, "erlang:element/2 failed: error badarg"},
+          {{Keyword, :fetch!, [[password: "secret"]]}, "Keyword.fetch!/2 failed: error KeyError"},
+          {{:gen_server, :call, [:secret]}, "gen_server:call/2 failed: exit noproc"},
+          {{Tuple, :append, [{:denied, "secret"}]}, "Tuple.append/2 returned denied"}
         ] do
       request = %{"type" => "connect", "node" => "b@127.0.0.1"}
       assert :cluster_host_connector.run(request, %{connect: connect}) == %{error: reason}

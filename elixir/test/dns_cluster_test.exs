@@ -30,7 +30,12 @@ defmodule DnsClusterTest do
     end
   end
 
-  test "query: :ignore starts nothing" do
-    assert ClusterHost.start_link(query: :ignore) == :ignore
+  test "query: :ignore starts no program, and the functions work" do
+    a = start_clustered("a", query: :ignore, start_timeout: 600_000)
+    follow(a)
+    assert call(a, ClusterHost, :members, []) == []
+    assert call(a, ClusterHost, :await_members, [2, 0]) == {:error, :timeout}
+    assert call(a, ClusterHost, :explain, [a.name]) =~ "query is :ignore"
+    assert daemon(a) == nil
   end
 end

@@ -63,17 +63,23 @@ defmodule ServerTest do
 
   test "a cluster-host that hangs is replaced", %{options: options} do
     [a, b] = start_two(options)
+    follow(a)
     frozen = daemon(a)
     {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
     kill([b.pid])
     wait_until(fn -> state(a, b) == :down end)
+    assert daemon(a) == frozen
+    assert state(a, a) == :up
+    assert call(a, ClusterHost, :explain, [b.name]) =~ "cluster-host does not"
     wait_for_end(frozen)
-    assert log(a) =~ "cluster-host did not answer"
+    wait_for_log(a, "cluster-host did not answer")
+    wait_until(fn -> {:node_down, b.name} in events(a) end)
   end
 
   test "a lost connection is reported, however many messages wait for cluster-host", %{options: options} do
     # No list of the connections repairs a lost message.
     [a, b] = start_two(put_in(options[:topologies][:shop][:opts], list_interval: "1h"))
+    follow(a)
     frozen = daemon(a)
     {_, 0} = System.cmd("kill", ["-STOP", "#{frozen}"])
     # A pipe of Linux holds 64 KiB.
@@ -88,7 +94,7 @@ defmodule ServerTest do
     kill([b.pid])
     wait_for_cluster([a])
     System.cmd("kill", ["-CONT", "#{frozen}"])
-    wait_until(fn -> state(a, b) == :down end)
+    wait_until(fn -> {:node_down, b.name} in events(a) end)
   end
 
   test "the status and crash reports contain no secret", %{options: options} do
@@ -140,6 +146,46 @@ defmodule ServerTest do
     callers = fn -> call(a, :persistent_term, :get, [:stuck, []]) end
     wait_until(fn -> length(callers.()) >= 2 end)
     refute call(a, :erlang, :is_process_alive, [List.last(callers.())])
+  end
+
+  test "the exit reason of a connect function is logged without its values" do
+    a = start("a")
+    load(a, :exits, ~s[connect(_) -> exit(self(), {denied, "#{@secret}"}), timer:sleep(infinity).])
+    topology = [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]], connect: {:exits, :connect, []}]
+    start_child(a, ClusterHost.child_spec(topologies: [shop: topology]))
+    wait_for_log(a, "the process of the function ended: denied")
+    refute log(a) =~ @secret
+  end
+
+  test "with only topologies that libcluster runs, no warning reports a missing topology" do
+    a = start("a")
+    # The package only checks that both modules exist, and starts the supervisor.
+    load(a, Cluster.Supervisor, "start_link(_) -> ignore.")
+    load(a, Shop.Strategy, "start_link(_) -> ignore.")
+
+    start_child(
+      a,
+      ClusterHost.child_spec(topologies: [shop: [strategy: Shop.Strategy]], start_timeout: 600_000)
+    )
+
+    refute log(a) =~ "without a topology"
+    start_child(a, %{ClusterHost.child_spec(topologies: []) | id: :empty})
+    wait_for_log(a, "without a topology")
+  end
+
+  test "without a leave message, a stop causes no warning, and a later crash does" do
+    b = start_clustered("b", topologies: [])
+    options = [topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]]]
+    a = start_clustered("a", options)
+    assert call(a, ClusterHost, :await_members, [2, 60_000]) == :ok
+    follow(a)
+    stop(b)
+    wait_until(fn -> {:connect_failed, b.name} in events(a) end)
+    b = start_clustered("#{b.name}", topologies: [shop: [strategy: "epmd", config: [hosts: [a.name]]]])
+    wait_until(fn -> state(a, b) == :up end)
+    refute log(a) =~ ~r/node down|cannot connect/
+    kill([b.pid])
+    wait_for_log(a, "node down")
   end
 
   test "a node that leaves causes no warning", %{options: options} do
