@@ -372,7 +372,7 @@ fn a_new_name_replaces_the_old_one() {
     assert_eq!((protocol.poll_operation(now), protocol.leave()), (None, None));
 }
 
-/// libcluster_postgres 0.2 connects a node only when its heartbeat arrives.
+/// `libcluster_postgres` connects a node only when its heartbeat arrives.
 #[test]
 fn a_lost_node_is_reported_again_only_if_it_answers() {
     for is_running in [true, false] {
