@@ -10,7 +10,7 @@ export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$tools/usr/$librarie
 declare -A packages=(
     [curl]=curl [elixir]=elixir [erlang]='erlang-base erlang-crypto erlang-ssl' [ip]=iproute2 [jq]=jq [knotd]=knot
     [make]=make [minisign]=minisign [nft]=nftables [openssl]=openssl [python3]=python3
-    [namespaces]='' [root]=''
+    [namespaces]='' [net_admin]='' [root]=''
 )
 
 # NEED: whether this machine has a tool or a permission.
@@ -18,6 +18,8 @@ has() {
     case $1 in
     erlang) erl -noshell -eval 'halt(case code:which(ssl) of non_existing -> 1; _ -> 0 end).' ;;
     namespaces) unshare --user --map-root-user --net --mount --pid --fork --mount-proc mount -t tmpfs tmpfs /run ;;
+    # Bit 12 is CAP_NET_ADMIN, which newer kernels require for a filter on a TCP socket.
+    net_admin) ((0x$(awk '$1 == "CapEff:" { print $2 }' /proc/self/status) >> 12 & 1)) ;;
     # Root of a user namespace cannot become another user.
     root) setpriv --reuid=12345 --regid=12345 --clear-groups true ;;
     *) command -v "$1" ;;
@@ -31,6 +33,7 @@ fix() {
         echo "start the container with --privileged, or allow user namespaces: sysctl kernel.unprivileged_userns_clone=1," \
             "on Ubuntu kernel.apparmor_restrict_unprivileged_userns=0"
         ;;
+    net_admin) echo "run the tests as root, in a container with --cap-add NET_ADMIN" ;;
     root) echo "run the tests as root" ;;
     *) echo "install $1 (on Debian: apt-get install ${packages[$1]})" ;;
     esac
