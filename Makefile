@@ -100,7 +100,7 @@ soak: setup-test-all ## Run random tests with a new seed and many cases, and lon
 .PHONY: sim
 sim: export PROPTEST_CASES ?= 1000
 sim: ## Simulate large clusters, and 1,000 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored
+	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
 
 .PHONY: fuzz
 fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS

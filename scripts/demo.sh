@@ -10,7 +10,6 @@ set -euo pipefail
 program=$(realpath "${1:?the cluster-host program}")
 plugins=$(realpath "${2:?the plugin directory}")
 deadline=30 # seconds that each step may take
-timeout=2   # seconds without a heartbeat after which a node is removed
 
 bold='' dim='' green='' red='' plain=''
 if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
@@ -117,9 +116,14 @@ state.enabled = false
 [node]
 name = "$name@127.0.0.1"
 
+[failure_detector]
+secret = "a long random string"
+port = $((port + 1))
+bind = "127.0.0.1"
+
 [topologies.lan]
 strategy = "gossip"
-config = { port = $port, multicast_if = "127.0.0.1", heartbeat_interval = "500ms", heartbeat_timeout = "${timeout}s" }
+config = { port = $port, multicast_if = "127.0.0.1" }
 connect = "none"
 TOML
 done
@@ -138,10 +142,17 @@ for name in alice bob carol; do follow "$name"; done
 for pair in alice/bob alice/carol bob/alice bob/carol carol/alice carol/bob; do
     report "${pair%/*}" "found ${pair#*/}" node_up "${pair#*/}"
 done
+for pair in alice/carol bob/carol; do
+    end=$((SECONDS + deadline))
+    until [[ $("$program" explain "${pair#*/}@127.0.0.1" --json --api "unix:$dir/${pair%/*}.sock") == *'"alive"'* ]]; do
+        ((SECONDS < end)) || fail "${pair#*/} does not answer the failure detector of ${pair%/*}"
+        sleep 0.05
+    done
+done
 show_members
 before=${incarnation[alice/carol]}
 
-step "2. Kill carol (kill -9): a node is down after heartbeat_timeout, here $timeout s (default: 30 s)"
+step "2. Kill carol (kill -9): the failure detector reports it"
 forget
 began=$(now)
 kill -9 "${pid[carol]}"
@@ -167,7 +178,6 @@ began=$(now)
 kill -TERM "${pid[bob]}"
 report alice "removed bob" node_left bob
 report carol "removed bob" node_left bob
-((at - began < timeout * 1000000)) || fail "the removal took as long as that of a killed node"
 code=0
 wait "${pid[bob]}" || code=$?
 unset 'pid[bob]'

@@ -28,7 +28,7 @@ fn tcp_built_in_and_from_a_file() {
         let host = start(
             &plugins,
             &format!(
-                "[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{APP}\", \"{SELF}\"] }}\nconnect = {{ {connector} = {{ port = {port} }} }}\n"
+                "[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{APP}\", \"{SELF}\"] }}\nconnect = {{ {connector} = {{ port = {port}, hold = true }} }}\n"
             ),
         );
         let (connection, _) = service.accept().unwrap();
@@ -57,7 +57,7 @@ fn tcp_tries_again_until_the_node_responds() {
     let host = start(
         &plugins,
         &format!(
-            "[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{APP}\"] }}\nconnect = {{ tcp = {{ port = {port} }} }}\nopts = {{ retry = {{ first = \"50ms\", cap = \"200ms\" }} }}\n"
+            "[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{APP}\"] }}\nconnect = {{ tcp = {{ port = {port}, hold = true }} }}\nopts = {{ retry = {{ first = \"50ms\", cap = \"200ms\" }} }}\n"
         ),
     );
     host.wait("the failure", |view| view.events_of("connect_failed", APP).count() == 1);
@@ -168,7 +168,7 @@ prune = {{ after = "0s", hold = "0s" }}
 [topologies.lasting]
 strategy = "fixed"
 config = {{ nodes = ["{APP}"] }}
-connect = {{ tcp = {{ port = {port} }} }}
+connect = {{ tcp = {{ port = {port}, hold = true }} }}
 opts = {{ retry = {{ first = "50ms", cap = "200ms" }} }}
 "#
         ),

@@ -91,7 +91,7 @@ fn nodes_stay_connected_without_the_dns_server() {
     let (mut knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let port = free_port();
     let _connections = ["127.0.0.2", "127.0.0.3"].map(|address| serve(address, port));
-    let host = start(&knot, &plugins, A, &format!("{{ tcp = {{ port = {port} }} }}"));
+    let host = start(&knot, &plugins, A, &format!("{{ tcp = {{ port = {port}, hold = true }} }}"));
     host.wait_up(&ALL);
     assert_eq!(host.view().members[B]["topologies"][0]["connection"], "up");
     let rounds = host.counter("t", "failed_rounds");

@@ -37,7 +37,7 @@ connect = "none"
 fn check_prints_all_errors_with_their_line_numbers() {
     let config = r#"cluser = "test"
 [node]
-name = "app"
+name = "app@"
 
 [topologies.lan]
 strategy = "gossip"
@@ -150,7 +150,7 @@ fn run_refuses_an_invalid_configuration() {
     for (config, part) in [
         ("nonsense", "FILE:1: "),
         (&GOOD.replace("gossip", "gosip"), "FILE:5: "),
-        (&GOOD.replace("app@127.0.0.1", "app"), "FILE:3: "),
+        (&GOOD.replace("app@127.0.0.1", "app@"), "FILE:3: "),
     ] {
         let (code, text) = with_config("run", config);
         assert_eq!(code, Some(2), "{text}");

@@ -250,7 +250,7 @@ fn ignores_nodes_outside_of_the_allowed_networks() {
 fn a_lost_connection_is_made_again_without_a_regular_heartbeat() {
     let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let options = "heartbeat_interval = \"1h\"\nheartbeat_timeout = \"6h\"";
-    let connect = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+    let connect = format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
     let alice = lan.start_with(lan.config(ALICE, options).replace("\"none\"", &connect));
     let _bob = lan.start(BOB, options);
     alice.wait_up(&[ALICE, BOB]);

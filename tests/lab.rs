@@ -190,7 +190,7 @@ impl Lab {
     }
 
     /// Returns the command that runs a program on a machine.
-    fn starter(&self, host: usize) -> Vec<String> {
+    pub(crate) fn starter(&self, host: usize) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net=/run/netns/n{host}"), "--".to_owned()]
     }
 

@@ -17,7 +17,7 @@ fn a_flood_of_clients_leaves_files_for_connections_to_nodes() {
     let file = scratch.path().join("nodes");
     fs::write(&file, "n1@127.0.0.1\n").unwrap();
     let config = format!(
-        "[topologies.t]\nstrategy = \"file\"\nconfig = {{ path = {file:?} }}\nconnect = {{ tcp = {{ port = {} }} }}\n",
+        "[topologies.t]\nstrategy = \"file\"\nconfig = {{ path = {file:?} }}\nconnect = {{ tcp = {{ port = {}, hold = true }} }}\n",
         service.local_addr().unwrap().port()
     );
     let plugins = Plugins::with(&[BASIC]);

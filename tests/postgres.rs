@@ -61,7 +61,7 @@ impl Cluster {
     fn start(plugins: &Plugins, config: &str, nodes: usize) -> Self {
         let names: Vec<_> = (1..=nodes).map(|number| format!("n{number}@127.0.0.1")).collect();
         let service = TcpListener::bind("127.0.0.1:0").unwrap();
-        let tcp = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+        let tcp = format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
         let mut hosts: Vec<_> = names.iter().take(3).map(|name| start(plugins, config, name)).collect();
         hosts.extend(names.iter().skip(3).map(|name| start_with_connector(plugins, config, name, &tcp)));
         for host in &hosts {
@@ -329,7 +329,7 @@ fn a_lost_node_is_connected_again_only_if_it_still_runs() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let (config, names) = (config(&server.url(), "60s"), ["a@127.0.0.1", "b@127.0.0.1"]);
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
-    let tcp = format!("{{ tcp = {{ port = {} }} }}", service.local_addr().unwrap().port());
+    let tcp = format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
     let a = start_with_connector(&plugins, &config, names[0], &tcp);
     let b = start(&plugins, &config, names[1]);
     a.wait_up(&names);

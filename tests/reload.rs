@@ -329,7 +329,7 @@ fn a_changed_connector_only_replaces_its_own_connections() {
         (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let connect = |listener: &TcpListener, more: &str| {
         let port = listener.local_addr().unwrap().port();
-        format!("connect = {{ tcp = {{ port = {port}{more} }} }}")
+        format!("connect = {{ tcp = {{ port = {port}, hold = true{more} }} }}")
     };
     let (one, two) = (connect(&first, ""), connect(&second, ""));
     let host =

@@ -157,7 +157,7 @@ fn connects_restored_members_before_discovery() {
     let (source, node) = (plugins.path().join("nodes"), "a@127.0.0.1");
     fs::write(&source, node).unwrap();
     let text = format!(
-        "{}connect = {{ tcp = {{ port = {port} }} }}\n",
+        "{}connect = {{ tcp = {{ port = {port}, hold = true }} }}\n",
         config(Some(&plugins.path().join("state")), &[], "").split("strategy").next().unwrap()
     ) + &format!("strategy = \"file\"\nconfig = {{ path = {source:?} }}\n");
     let mut host = start(&plugins, text);

@@ -1,14 +1,15 @@
 //! Client of the API.
 
 use cluster_core::{Cursor, Explanation, NodeName};
-use hyper::header::HeaderValue;
+use hyper::{Method, header::HeaderValue};
 
 use crate::{
     address::{Address, default_socket},
     error::{Error, ErrorKind},
     events::Events,
+    filter::MemberFilter,
     http::{HttpClient, Response, encode},
-    json::{Forgotten, Hooks, Members, Reload, Topologies},
+    json::{Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
     sse::Message,
 };
 
@@ -88,6 +89,23 @@ impl Client {
     /// See [`ErrorKind`].
     pub async fn members(&self) -> Result<Members, Error> {
         self.get("/v1/members").await?.json()
+    }
+
+    /// Returns the members that a filter selects.
+    ///
+    /// # Errors
+    /// An unknown topology is an error with the status 400. For other errors, see [`ErrorKind`].
+    pub async fn members_matching(&self, filter: &MemberFilter) -> Result<Members, Error> {
+        self.get(&format!("/v1/members?{}", filter.query())).await?.json()
+    }
+
+    /// Drains the local node of the daemon, or changes its attributes.
+    ///
+    /// # Errors
+    /// Too many or invalid attributes are an error with the status 400, and a daemon without a node one with 409. Nothing
+    /// changes then. For other errors, see [`ErrorKind`].
+    pub async fn update_node(&self, update: &NodeUpdate) -> Result<UpdatedNode, Error> {
+        self.http.send(Method::PATCH, "/v1/node", Some(&serde_json::json!(update))).await?.json()
     }
 
     /// Returns the events after a cursor, and continues across restarts of the daemon. Without a cursor, the first

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{
     Method, Request, StatusCode,
     body::{Bytes, Incoming},
@@ -70,19 +70,29 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 impl HttpClient {
     pub(crate) async fn get(&self, path: &str) -> Result<Response, Error> {
-        let body = self.request(Method::GET, path, RESPONSE_TIMEOUT).await?;
+        let body = self.request(Method::GET, path, RESPONSE_TIMEOUT, None).await?;
         self.collect(body).await
     }
 
     pub(crate) async fn post(&self, path: &str) -> Result<Response, Error> {
-        let body = self.request(Method::POST, path, CHANGE_TIMEOUT).await?;
+        let body = self.request(Method::POST, path, CHANGE_TIMEOUT, None).await?;
+        self.collect(body).await
+    }
+
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        json: Option<&serde_json::Value>,
+    ) -> Result<Response, Error> {
+        let body = self.request(method, path, CHANGE_TIMEOUT, json).await?;
         self.collect(body).await
     }
 
     pub(crate) async fn open_events(&self, since: Option<&str>, follow: bool) -> Result<EventStream, Error> {
         let since = since.map(|since| format!("&since={}", encode(since))).unwrap_or_default();
         let path = format!("/v1/events?follow={follow}{since}");
-        let body = self.request(Method::GET, &path, RESPONSE_TIMEOUT).await?;
+        let body = self.request(Method::GET, &path, RESPONSE_TIMEOUT, None).await?;
         Ok(EventStream { address: self.address.clone(), body, parser: Parser::default() })
     }
 
@@ -92,7 +102,13 @@ impl HttpClient {
     }
 
     /// Returns the body of a response with the status 200. Any other status is an error.
-    async fn request(&self, method: Method, path: &str, limit: Duration) -> Result<Incoming, Error> {
+    async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        limit: Duration,
+        json: Option<&serde_json::Value>,
+    ) -> Result<Incoming, Error> {
         let timed_out = |_elapsed| {
             let seconds = limit.as_secs();
             self.unreachable(ErrorKind::TimedOut, format!("no response within {seconds} s")).with_help(
@@ -100,7 +116,8 @@ impl HttpClient {
             )
         };
         let socket = timeout(RESPONSE_TIMEOUT, self.connect()).await.map_err(timed_out)??;
-        let response = timeout(limit, self.send(socket, method, path)).await.map_err(timed_out)??;
+        let response =
+            timeout(limit, self.exchange(socket, method, path, json)).await.map_err(timed_out)??;
         let status = response.status();
         if status == StatusCode::OK {
             return Ok(response.into_body());
@@ -110,11 +127,12 @@ impl HttpClient {
         Err(rejected(status, &body))
     }
 
-    async fn send(
+    async fn exchange(
         &self,
         socket: Box<dyn Socket>,
         method: Method,
         path: &str,
+        json: Option<&serde_json::Value>,
     ) -> Result<hyper::Response<Incoming>, Error> {
         let failed = |error: hyper::Error| self.unreachable(ErrorKind::ConnectionFailed, causes(&error));
         let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(failed)?;
@@ -128,7 +146,7 @@ impl HttpClient {
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Empty::<Bytes>::new());
+        let request = request.body(Full::new(Bytes::from(json.map(ToString::to_string).unwrap_or_default())));
         let request = request.map_err(|error| self.unreachable(ErrorKind::ConnectionFailed, error))?;
         sender.send_request(request).await.map_err(failed)
     }

@@ -137,6 +137,48 @@ pub struct DiscoveryErrors {
     pub exited: u64,
 }
 
+/// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
+///
+/// The changes take precedence over the configuration. A reload keeps them, and a restart of the daemon ends them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct NodeUpdate {
+    /// Whether the node is draining. Other nodes show it as `leaving`, and its connections stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub draining: Option<bool>,
+    /// Attributes to set. Null removes an attribute, and other attributes stay.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, Option<String>>,
+}
+
+/// Response of `PATCH /v1/node`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct UpdatedNode {
+    /// The local node after the change.
+    pub member: Arc<Member>,
+    /// Whether the failure detector or a strategy sends the change to the other nodes.
+    pub announced: bool,
+}
+
+impl NodeUpdate {
+    /// Returns the update that begins or cancels draining.
+    #[must_use]
+    pub fn draining(is_draining: bool) -> Self {
+        Self { draining: Some(is_draining), ..Self::default() }
+    }
+
+    /// Returns the update that sets attributes. `None` removes an attribute.
+    #[must_use]
+    pub fn attributes<S: Into<String>>(changes: impl IntoIterator<Item = (S, Option<S>)>) -> Self {
+        let attributes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
+        Self { attributes: attributes.collect(), ..Self::default() }
+    }
+}
+
 /// Response of `/v1/hooks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

@@ -4,6 +4,7 @@ mod address;
 mod client;
 mod error;
 mod events;
+mod filter;
 mod http;
 mod json;
 mod sse;
@@ -14,11 +15,12 @@ pub use self::{
     client::Client,
     error::{Error, ErrorKind},
     events::Events,
+    filter::{FilterError, MemberFilter},
     http::{Response, encode},
     json::{
-        DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Members, Plugin, PluginIdentity,
-        PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind, Target,
-        Topologies, Topology,
+        DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Members, NodeUpdate, Plugin,
+        PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind,
+        Target, Topologies, Topology, UpdatedNode,
     },
     sse::Message,
     update::Update,

@@ -6,6 +6,7 @@ use crate::{
     member::{ConnectionState, Member},
     name::{NodeName, TopologyName},
     node::Node,
+    observation::Liveness,
     reason::Reason,
 };
 
@@ -22,6 +23,8 @@ pub struct Explanation {
     pub reported_by: Vec<ReportDetails>,
     /// Connections to the node, one per connector.
     pub connections: Vec<ConnectionDetails>,
+    /// Result of the failure detector; null without a failure detector, and until its first probe has ended.
+    pub failure_detector: Option<Liveness>,
 }
 
 /// Report of a node by one topology.

@@ -85,6 +85,12 @@ pub(crate) struct NodeFields {
     leaving: bool,
     /// Whether the node is ready, according to the strategy.
     ready: bool,
+    /// Why the node fails its own check, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failure: Option<String>,
+    /// Whether this is the entry of a node that has left a registry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    left: bool,
 }
 
 impl Rfc3339 {
@@ -237,19 +243,23 @@ impl From<Node> for NodeFields {
             attributes: node.attribute_map(),
             leaving: node.is_leaving(),
             ready: node.is_ready(),
+            failure: node.failure().map(str::to_owned),
+            left: node.has_left(),
         }
     }
 }
 
 impl From<NodeFields> for Node {
     fn from(fields: NodeFields) -> Self {
-        let NodeFields { name, incarnation, addresses, attributes, leaving, ready } = fields;
+        let NodeFields { name, incarnation, addresses, attributes, leaving, ready, failure, left } = fields;
         let mut node = addresses.iter().fold(Self::new(name), |node, address| node.address(address));
         node = node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         if let Some(incarnation) = incarnation {
             node = node.with_incarnation(incarnation);
         }
         let node = if ready { node } else { node.with_not_ready() };
+        let node = failure.as_deref().into_iter().fold(node, Self::with_failure);
+        let node = if left { node.with_left() } else { node };
         if leaving { node.with_leaving() } else { node }
     }
 }

@@ -19,6 +19,7 @@ mod member;
 pub mod membership;
 mod name;
 mod node;
+mod observation;
 mod reason;
 mod time;
 mod view;
@@ -35,7 +36,8 @@ pub use member::{
 };
 pub use membership::Membership;
 pub use name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName};
-pub use node::{NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef};
+pub use node::{FAILURE_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef};
+pub use observation::{Liveness, Observation};
 pub use reason::Reason;
 pub use time::Now;
 pub use view::{Changes, Completeness, LIST_BYTES_MAX, NodeList, Report, View};

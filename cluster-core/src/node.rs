@@ -8,12 +8,16 @@ use crate::name::{NameError, NodeName};
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of attributes and addresses of one node.
 pub const NODE_ENTRIES_MAX: usize = 128;
+/// Maximum size of [`Node::failure`], in bytes. The reason must fit in a datagram, next to the attributes.
+pub const FAILURE_BYTES_MAX: usize = 160;
 /// Space for the entries that are added to a node in one step, so that the buffer rarely grows.
 const ADDED_BYTES_TYPICAL: usize = 256;
 
 const ADDRESS: &str = ".address";
+const FAILURE: &str = ".failure";
 const INCARNATION: &str = ".incarnation";
 const LEAVING: &str = ".leaving";
+const LEFT: &str = ".left";
 const NOT_READY: &str = ".not_ready";
 
 /// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or leaving.
@@ -33,8 +37,8 @@ const NOT_READY: &str = ".not_ready";
 /// entry  := u16 key length | key | u16 value length | value        (UTF-8 both)
 /// ```
 ///
-/// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`, `.not_ready`.
-/// A reader keeps reserved keys that it does not know, and otherwise ignores them.
+/// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`, `.left`,
+/// `.not_ready`, `.failure` (the reason). A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "crate::json::NodeFields", into = "crate::json::NodeFields"))]
@@ -135,6 +139,22 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
+    /// Marks the entry of a node that has left a registry. The SDK then removes the member.
+    #[must_use]
+    pub fn with_left(self) -> Self {
+        self.with_entry(LEFT, "")
+    }
+
+    /// Marks the node as failing its own check. It is `down` with this reason, even if it is connected. The reason is cut
+    /// off after [`FAILURE_BYTES_MAX`] bytes.
+    #[must_use]
+    pub fn with_failure(self, reason: &str) -> Self {
+        self.with_entry(
+            FAILURE,
+            reason.get(..reason.floor_char_boundary(FAILURE_BYTES_MAX)).unwrap_or(reason),
+        )
+    }
+
     /// Marks the node as not ready. Connectors do not connect it. In a topology without a connector, it is `down`.
     #[must_use]
     pub fn with_not_ready(self) -> Self {
@@ -172,6 +192,13 @@ impl Node {
             None => Cow::Borrowed(key),
         };
         self.with_entries(attributes.into_iter().map(|(key, value)| (unreserved(key), value)))
+    }
+
+    /// Removes an attribute.
+    #[must_use]
+    pub fn without_attribute(&self, key: &str) -> Self {
+        let others = self.entries().filter(|(other, _)| *other != key || key.starts_with('.'));
+        Self::new(self.name.clone()).with_entries(others.map(|(key, value)| (Cow::Borrowed(key), value)))
     }
 
     fn has_entry(&self, wanted: &str) -> bool {
@@ -226,6 +253,23 @@ impl Node {
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.has_entry(LEAVING)
+    }
+
+    /// Whether this is the entry of a node that has left a registry.
+    #[must_use]
+    pub fn has_left(&self) -> bool {
+        self.has_entry(LEFT)
+    }
+
+    /// Returns why the node fails its own check.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.entries().find(|(key, _)| *key == FAILURE).map(|(_, reason)| reason)
+    }
+
+    /// Whether new connections to the node are made.
+    pub(crate) fn is_available(&self) -> bool {
+        self.is_ready() && !self.is_leaving() && self.failure().is_none()
     }
 
     /// Whether the source reports the node as ready, which is the default.
@@ -303,7 +347,7 @@ impl<'a> NodeRef<'a> {
     pub(crate) fn rank(&self) -> Rank {
         let ranks = Entries::of(self.entries).flatten().map(|(key, _)| match str::from_utf8(key) {
             Ok(LEAVING) => Rank::Leaving,
-            Ok(NOT_READY) => Rank::NotReady,
+            Ok(NOT_READY | FAILURE) => Rank::NotReady,
             _ => Rank::Ready,
         });
         ranks.max().unwrap_or(Rank::Ready)

@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             "shop": {
                 "strategy": "epmd",
                 "config": { "hosts": ["there@127.0.0.1", "gone@127.0.0.2"] },
-                "connect": { "tcp": { "port": port } },
+                "connect": { "tcp": { "port": port, "hold": true } },
             },
         },
     }))?;

@@ -41,12 +41,12 @@ mod net;
 pub mod state;
 mod status;
 
-pub use cluster_client::{Forgotten, Hook, Preview, Topology};
+pub use cluster_client::{Forgotten, Hook, NodeUpdate, Preview, Topology, UpdatedNode};
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{Registry, connectors};
 pub use config::Config;
-pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError};
+pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 pub use hooks::HookChanges;
 pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};

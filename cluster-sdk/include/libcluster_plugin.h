@@ -140,7 +140,7 @@ typedef struct {
     const void *reserved;
     uint64_t (*ping)(uint64_t value);
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
-     * the booleans connections_persist, uses_addresses and tracks_local_node.
+     * the booleans connections_persist, uses_addresses and tracks_local_node. Strategies may have announces_local_node.
      *
      * If "diagnoses" is true, the instance may be started with the key diagnose in its context. It contains the node (name,
      * addresses, attributes), if there is one. The instance must not announce, report or connect. It exits with FINISHED, and

@@ -24,6 +24,7 @@
 //! ```
 
 mod error;
+mod one_or_many;
 mod path;
 mod recovery;
 mod schema;
@@ -36,6 +37,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use self::one_or_many::{OneOrMany, one_or_many};
 pub use self::{
     error::ConfigError,
     path::key_path,

@@ -70,7 +70,9 @@ impl ExportDef {
         Self {
             kind: ExportKind::Strategy,
             name: S::NAME,
-            describe: || describe::<S::Config>(ExportKind::Strategy, S::NAME),
+            describe: || {
+                announcing(describe::<S::Config>(ExportKind::Strategy, S::NAME), S::ANNOUNCES_LOCAL_NODE)
+            },
             validate: |config, local| validate::<S::Config>(config, local, S::validate),
             run: |config, ctx, _| {
                 Box::pin(async move {
@@ -116,7 +118,7 @@ impl ExportDef {
         Self {
             kind: ExportKind::Strategy,
             name: R::NAME,
-            describe: || describe::<R::Config>(ExportKind::Strategy, R::NAME),
+            describe: || announcing(describe::<R::Config>(ExportKind::Strategy, R::NAME), true),
             validate: |config, local| validate::<R::Config>(config, local, R::validate),
             run: |config, ctx, _| {
                 Box::pin(async move {
@@ -168,6 +170,13 @@ impl ExportDef {
             },
         }
     }
+}
+
+fn announcing(mut export: Value, announces: bool) -> Value {
+    if let Some(export) = export.as_object_mut().filter(|_| announces) {
+        export.insert("announces_local_node".to_owned(), json!(true));
+    }
+    export
 }
 
 impl fmt::Debug for ExportDef {

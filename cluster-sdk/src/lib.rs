@@ -63,6 +63,8 @@ pub mod config;
 mod connector;
 mod connector_runtime;
 mod context;
+#[cfg(feature = "datagram")]
+pub mod datagram;
 mod diagnosis;
 mod discover;
 mod duration;

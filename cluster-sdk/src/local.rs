@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_core::{NodeName, Reason};
+use cluster_core::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
 /// The local node: the node that the daemon runs next to.
@@ -34,6 +34,16 @@ pub struct LocalNode {
     /// Whether the node is part of the cluster now. If not, do not announce it. Do not announce that it
     /// leaves either, because it may return at any time.
     pub present: bool,
+    /// Whether the node is draining. Announce it [as leaving](Node::with_leaving), until this is `false` again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub leaving: bool,
+    /// Why the check of the application fails. Announce the node [with this failure](Node::with_failure).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Whether the failure detector watches all members that are up. Then heartbeats only have to discover nodes, and can
+    /// be rare.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub monitored: bool,
     /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of the
     /// strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection is made again
     /// only after the next regular heartbeat.
@@ -125,8 +135,24 @@ impl Default for LocalNode {
             addresses: Vec::new(),
             attributes: BTreeMap::new(),
             present: true,
+            leaving: false,
+            failure: None,
+            monitored: false,
             solicited: BTreeSet::new(),
         }
+    }
+}
+
+impl LocalNode {
+    /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no name.
+    #[must_use]
+    pub fn description(&self) -> Option<Node> {
+        let node =
+            self.addresses.iter().fold(Node::new(self.name.clone()?), |node, address| node.address(address));
+        let node =
+            node.with_attributes(self.attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let node = self.failure.as_deref().into_iter().fold(node, Node::with_failure);
+        Some(if self.leaving { node.with_leaving() } else { node })
     }
 }
 

@@ -103,19 +103,19 @@ pub trait Registry: Sized + 'static {
 
     /// Writes the entry of a node, or renews it. The entry expires after `ttl`, by the clock of the store.
     /// Write all of the node: it implements `Serialize`. If the store has an entry of the same name with a
-    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or is leaving.
+    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or [has left](Node::has_left).
     ///
     /// # Errors
     /// Any error that prevents it.
     fn announce(&mut self, node: &Node, ttl: Duration) -> impl Future<Output = Result<()>>;
 
     /// Marks the entry of a node that leaves, so that [`list`](Registry::list) returns it
-    /// [as leaving](Node::with_leaving) until `ttl` is over. The default announces the node in that form.
+    /// [as left](Node::with_left) until `ttl` is over. The default announces the node in that form.
     ///
     /// # Errors
     /// Any error that prevents it.
     fn withdraw(&mut self, node: &Node, ttl: Duration) -> impl Future<Output = Result<()>> {
-        async move { self.announce(&node.clone().with_leaving(), ttl).await }
+        async move { self.announce(&node.clone().with_left(), ttl).await }
     }
 
     /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list, and

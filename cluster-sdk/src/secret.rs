@@ -16,8 +16,8 @@ pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 
 /// Secret in a config: `"inline"`, `{ file = "/run/secrets/key" }` or `{ env = "KEY" }`.
 ///
-/// The value is never printed or serialized: the output is `***`. To compare secrets, use the result of
-/// [`Secret::reveal`].
+/// The value is never printed or serialized: the output is `***`. Two secrets are equal if their sources are.
+/// To compare their values, use [`Secret::reveal`].
 ///
 /// ```
 /// use cluster_sdk::Secret;
@@ -26,10 +26,10 @@ pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 /// assert_eq!(secret.reveal()?, "hunter2");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Source);
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 enum Source {
     Inline(String),
     File(PathBuf),

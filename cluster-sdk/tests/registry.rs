@@ -175,7 +175,7 @@ fn only_a_node_that_leaves_is_withdrawn() {
         .unwrap();
         host.request_stop(reason, Duration::from_secs(2));
         assert_eq!(host.exit().unwrap().reason, None);
-        assert_eq!(entry().unwrap().is_leaving(), leaves);
+        assert_eq!(entry().unwrap().has_left(), leaves);
     }
 }
 

@@ -10,6 +10,10 @@ data:
     [node]
     name = "shop@${POD_IP}"
 
+    # A NetworkPolicy has to allow port 7950 for UDP and TCP between the pods.
+    [failure_detector]
+    secret = { env = "RELEASE_COOKIE" }
+
     [topologies.shop]
     strategy = "kubernetes"
     config = { kubernetes_node_basename = "shop", kubernetes_service_name = "shop-nodes" }

@@ -34,6 +34,11 @@ spec:
         ports:
         - name: probes
           containerPort: 4445
+        - name: detector-udp
+          containerPort: 7950
+          protocol: UDP
+        - name: detector-tcp
+          containerPort: 7950
         env:
         - name: POD_IP
           valueFrom:

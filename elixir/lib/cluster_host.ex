@@ -17,6 +17,7 @@ defmodule ClusterHost do
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
+  | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options. |
   | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Default: none; without a program in this package, `/usr/lib/cluster-host/plugins`. |
@@ -75,6 +76,24 @@ defmodule ClusterHost do
   @doc "Waits until this number of members is up, including this node. `timeout` is in milliseconds."
   @spec await_members(instance(), pos_integer(), non_neg_integer()) :: :ok | {:error, :timeout}
   defdelegate await_members(instance \\ :cluster_host, count, timeout), to: :cluster_host
+
+  @doc """
+  Announces that this node is about to end. The other nodes show it as `:leaving`. Existing connections stay, and no new ones are made.
+  """
+  @spec drain(instance()) :: :ok | {:error, String.t()}
+  defdelegate drain(instance \\ :cluster_host), to: :cluster_host
+
+  @doc "Ends `drain/1`."
+  @spec cancel_drain(instance()) :: :ok | {:error, String.t()}
+  defdelegate cancel_drain(instance \\ :cluster_host), to: :cluster_host
+
+  @doc """
+  Sets attributes of this node, such as `role: "primary"`. Values become strings, and `nil` removes an attribute.
+
+  Too much data is an error, and changes nothing. Attributes and draining last until `ClusterHost` is stopped.
+  """
+  @spec set_attributes(instance(), keyword() | map()) :: :ok | {:error, String.t()}
+  defdelegate set_attributes(instance \\ :cluster_host, attributes), to: :cluster_host
 
   @doc "Returns a text that explains why a node is, or is not, connected."
   @spec explain(instance(), node()) :: String.t()

@@ -7,6 +7,7 @@
 
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
+-export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export_type([options/0, member/0, event/0]).
 
@@ -63,7 +64,11 @@
     %% Monitors of the subscribers.
     subscribers = #{} :: #{pid() => reference()},
     %% Callers of `explain` by the name of the node.
-    explaining = [] :: [{binary(), gen_server:from()}]
+    explaining = [] :: [{binary(), gen_server:from()}],
+    %% Changes of this node that the process has accepted, for its next start.
+    update = #{draining => false, attributes => #{}} :: map(),
+    %% Changes without an answer, oldest first. Each caller waits for its answer.
+    updating = [] :: [{map(), gen_server:from()}]
 }).
 
 -spec child_spec(options()) -> supervisor:child_spec().
@@ -126,6 +131,41 @@ explain(Instance, Node) ->
         exit:{timeout, _} -> <<"cluster-host does not answer: it is started again if this lasts">>
     end.
 
+-spec drain() -> ok | {error, binary()}.
+drain() ->
+    drain(?MODULE).
+
+-spec drain(instance()) -> ok | {error, binary()}.
+drain(Instance) ->
+    update(Instance, #{draining => true}).
+
+-spec cancel_drain() -> ok | {error, binary()}.
+cancel_drain() ->
+    cancel_drain(?MODULE).
+
+-spec cancel_drain(instance()) -> ok | {error, binary()}.
+cancel_drain(Instance) ->
+    update(Instance, #{draining => false}).
+
+%% The value `nil` removes an attribute.
+-spec set_attributes(map() | [{term(), term()}]) -> ok | {error, binary()}.
+set_attributes(Attributes) ->
+    set_attributes(?MODULE, Attributes).
+
+-spec set_attributes(instance(), map() | [{term(), term()}]) -> ok | {error, binary()}.
+set_attributes(Instance, Attributes) when is_map(Attributes) ->
+    set_attributes(Instance, maps:to_list(Attributes));
+set_attributes(Instance, Attributes) ->
+    Pair = fun
+        ({Key, nil}) -> {cluster_host_config:text(Key), nil};
+        ({Key, Value}) -> {cluster_host_config:text(Key), cluster_host_config:text(Value)}
+    end,
+    update(Instance, #{attributes => maps:from_list(lists:map(Pair, Attributes))}).
+
+%% A process that hangs is ended, so the call returns.
+update(Instance, Update) ->
+    gen_server:call(cluster_host_instance:server(Instance), {update, Update}, infinity).
+
 init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
     process_flag(trap_exit, true),
@@ -151,6 +191,11 @@ handle_call({explain, _}, _From, #state{port = undefined} = State) ->
 handle_call({explain, Node}, From, #state{explaining = Explaining} = State) ->
     send(#{type => explain, node => Node}, State),
     {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}};
+handle_call({update, _}, _From, #state{port = undefined} = State) ->
+    {reply, {error, ?NOT_RUNNING}, State};
+handle_call({update, Update}, From, #state{updating = Updating} = State) ->
+    send(#{type => update, update => Update}, State),
+    {noreply, State#state{updating = Updating ++ [{Update, From}]}};
 handle_call(_, _From, State) ->
     {reply, {error, unknown_call}, State}.
 
@@ -252,7 +297,7 @@ start(#state{members = Members} = State) ->
     try
         Message = cluster_host_config:start_message(Options),
         Running = Started#state{port = open_port({spawn_executable, Program}, Settings)},
-        send(Message#{incarnation => incarnation(), members => maps:values(Members)}, Running),
+        send(Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}, Running),
         Running
     catch
         error:Reason when is_atom(Reason) ->
@@ -280,7 +325,8 @@ close(#state{port = Port, requests = Requests, explaining = Explaining} = State)
     try port_close(Port) catch error:badarg -> false end,
     [exit(Pid, kill) || Pid <- maps:keys(Requests)],
     [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
-    State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = []}.
+    [gen_server:reply(From, {error, ?NOT_RUNNING}) || {_, From} <- State#state.updating],
+    State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = [], updating = []}.
 
 %% Starts the process again if it has an old cookie. No message reports a new one.
 follow_cookie(#state{port = Port, cookie = Cookie} = State) when is_port(Port), Cookie =/= undefined ->
@@ -340,6 +386,16 @@ handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">>
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
     [gen_server:reply(From, Text) || {_, From} <- Answered],
     State#state{explaining = Explaining};
+handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil}, #state{updating = [{Update, From} | Updating]} = State) ->
+    gen_server:reply(From, ok),
+    #state{update = #{attributes := Before} = Earlier, options = Options} = State,
+    Configured = cluster_host_config:attribute_keys(cluster_host_secret:reveal(Options)),
+    IsNeeded = fun(Key, Value) -> Value =/= nil orelse lists:member(Key, Configured) end,
+    Attributes = maps:filter(IsNeeded, maps:merge(Before, maps:get(attributes, Update, #{}))),
+    State#state{update = (maps:merge(Earlier, Update))#{attributes := Attributes}, updating = Updating};
+handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error}, #state{updating = [{_, From} | Updating]} = State) ->
+    gen_server:reply(From, {error, Error}),
+    State#state{updating = Updating};
 handle_message(#{<<"type">> := <<"started">>}, #state{starter = Starter} = State) ->
     cluster_host_instance:started(Starter),
     State;

@@ -3,7 +3,7 @@
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
 -export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_idle/1, applies/2]).
--export([table/2, value/2, text/1, is_text/1, invalid/3]).
+-export([attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
 -type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}}.
@@ -32,7 +32,8 @@
 -define(OWN_OPTIONS, [name, program, plugin_directory, start_timeout, start_cookie]).
 %% Options for which `[]` is an empty table, and no empty list.
 -define(TABLES, [
-    api, attributes, config, env, erlang, headers, node, opts, plugins, process, prune, ready, reload, retry, state, stdio, tls
+    api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune, ready, reload,
+    retry, state, stdio, tls
 ]).
 %% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA queries.
 -define(START_TIMEOUT_MS, 10000).
@@ -104,6 +105,7 @@ priv_directory() ->
 start_message(Options) ->
     Running = running(Options),
     Config = (maps:without(?OWN_OPTIONS, Options))#{
+        failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
         topologies => maps:from_list([{Name, topology(Name, Topology)} || #{name := Name, topology := Topology} <- Running])
     },
@@ -131,7 +133,26 @@ delegated(Options) ->
 %% Returns whether a change of the cookie changes the configuration.
 -spec uses_cookie(map()) -> boolean().
 uses_cookie(Options) ->
-    lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options)).
+    Cookie = erlang:get_cookie(),
+    case failure_detector(Options) of
+        #{secret := Cookie} -> true;
+        _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options))
+    end.
+
+%% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host cannot read.
+failure_detector(Options) ->
+    Default = #{secret => erlang:get_cookie()},
+    case maps:get(failure_detector, Options, nil) of
+        Off when Off =:= nil; Off =:= false -> nil;
+        true -> Default;
+        Given -> maps:merge(Default, maps:filter(fun(_, Value) -> Value =/= nil end, table([failure_detector], Given)))
+    end.
+
+%% Returns the keys of the attributes in the options.
+-spec attribute_keys(map()) -> [binary()].
+attribute_keys(Options) ->
+    Node = table([node], maps:get(node, Options, [])),
+    [text(Key) || Key <- maps:keys(table([node, attributes], maps:get(attributes, Node, [])))].
 
 running(Options) ->
     [Translation || {_, #{topology := _} = Translation} <- translations(Options)].

@@ -41,6 +41,33 @@ defmodule ServerTest do
     {:module, _} = call(node, :code, :load_binary, [module, ~c"test", code])
   end
 
+  test "draining and attributes reach other nodes, and outlast a restart of the daemon", %{options: options} do
+    [a, b] = start_two(options)
+    assert call(b, ClusterHost, :drain, []) == :ok
+    assert call(b, ClusterHost, :set_attributes, [[role: :api, weight: 2]]) == :ok
+    assert {:error, text} = call(b, ClusterHost, :set_attributes, [[notes: String.duplicate("x", 1000)]])
+    assert text =~ "remove or shorten attributes"
+    daemon = daemon(b)
+    kill([daemon])
+    wait_for_end(daemon)
+    wait_until(fn -> call(b, ClusterHost, :set_attributes, [[weight: nil]]) == :ok end)
+    member = fn -> Enum.find(call(a, ClusterHost, :members, []), &(&1.name == b.name)) end
+    wait_until(fn -> match?(%{state: :leaving, attributes: all} when all == %{"role" => "api"}, member.()) end)
+    assert others(a) == [b.name]
+    assert call(b, ClusterHost, :cancel_drain, []) == :ok
+    wait_until(fn -> state(a, b) == :up end)
+  end
+
+  test "the failure detector reports a frozen daemon, and closes no connection", %{options: options} do
+    [a, b] = start_two([failure_detector: true] ++ options)
+    wait_until(fn -> call(a, ClusterHost, :explain, [b.name]) =~ "failure detector\n  alive" end)
+    {_, 0} = System.cmd("sh", ["-c", "kill -STOP #{daemon(b)}"])
+    wait_until(fn -> state(a, b) == :down end)
+    assert others(a) == [b.name]
+    # The package replaces a daemon that hangs.
+    wait_until(fn -> state(a, b) == :up end)
+  end
+
   test "no member is up while the distribution is stopped", %{options: options} do
     [_, b] = start_two(options)
     # Only a distribution that was started at run time can be stopped.

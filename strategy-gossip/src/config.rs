@@ -1,6 +1,5 @@
 //! Options of the strategies `gossip` and `authenticated_gossip`.
 
-mod one_or_many;
 mod target;
 
 use std::{
@@ -10,9 +9,13 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{ConfigDuration, ConfigError, LocalNode, Secret, schemars::JsonSchema, serde::Deserialize};
+use cluster_sdk::{
+    ConfigDuration, ConfigError, LocalNode, Secret,
+    config::{OneOrMany, one_or_many},
+    schemars::JsonSchema,
+    serde::Deserialize,
+};
 
-use self::one_or_many::{OneOrMany, one_or_many};
 pub use self::target::{Target, TargetError};
 use crate::{allow::Network, record::record};
 
@@ -71,10 +74,10 @@ pub struct Config {
     /// Maximum difference between the clocks of two nodes, for `authenticated_gossip`. Heartbeats with an older or
     /// newer timestamp are ignored. Default 30s, as in libcluster.
     pub max_clock_skew: ConfigDuration,
-    /// Addresses or DNS names that receive each heartbeat too, for example "10.0.0.5" or "seed.example:45892". The
-    /// default port is `port`. This is for networks without multicast, such as most clouds. List every node, or a name
-    /// that resolves to all of them, such as a headless service in Kubernetes. Names are resolved every 30 s, to IPv4
-    /// addresses. Default: none. Not in libcluster.
+    /// Seeds: addresses or DNS names of other nodes, for example "10.0.0.5" or "seed.example:45892". The default port is
+    /// `port`. This is for networks without multicast, such as most clouds. One running seed is enough to join: the node
+    /// learns the other addresses from it. Names are resolved every 30 s, to IPv4 addresses. Default: none. Not in
+    /// libcluster.
     pub unicast: Vec<Target>,
     /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so are nodes
     /// whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
@@ -83,7 +86,8 @@ pub struct Config {
     /// a name, so this limits the effect of invented names. Default 100000; in libcluster 10000.
     pub max_new_node_names: NonZeroU32,
     /// Longest time between two heartbeats. Each next one is sent after a random part of it. With more than 100
-    /// members, heartbeats become rarer, so that their total number stays the same. Default 5s, as in libcluster.
+    /// members, heartbeats become rarer, so that their total number stays the same. With the failure detector, this
+    /// begins at 5 members. Default 5s, as in libcluster.
     pub heartbeat_interval: ConfigDuration,
     /// Time without a heartbeat after which a node is silent. With `connect = "none"` it is then `down`. It grows with
     /// the time between heartbeats. Default 30s. libcluster has no such time.
@@ -202,9 +206,7 @@ impl Config {
                 ),
             );
         }
-        if let Some(name) = &local.name
-            && let Err(too_large) = record(local, name)
-        {
+        if let Err(too_large) = record(local) {
             error("", too_large.to_string());
         }
         errors

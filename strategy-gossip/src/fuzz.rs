@@ -38,7 +38,7 @@ pub fn gossip(input: &[u8]) {
 pub fn authenticated_gossip(input: &[u8]) {
     let cipher = AuthenticatedCipher::new(SECRET);
     let variants = datagrams(input).flat_map(|plain| {
-        [plain.to_vec(), cipher.seal(Header::Own, plain), cipher.seal(Header::Libcluster, plain)]
+        [plain.to_vec(), cipher.of(Header::Own).seal(plain), cipher.of(Header::Libcluster).seal(plain)]
     });
     receive(Protection::authenticated_gossip(&[SECRET.to_owned()]), variants);
 }

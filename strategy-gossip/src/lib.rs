@@ -8,7 +8,7 @@
 //!
 //! - A node announces its cluster, incarnation, addresses and attributes, and when it leaves.
 //! - A new node receives the complete member list immediately.
-//! - Heartbeats can also be sent to unicast addresses.
+//! - Without multicast, one seed is enough to join.
 //! - Nodes without heartbeats are `down`.
 //!
 //! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles datagrams
@@ -48,6 +48,7 @@ pub struct AuthenticatedGossip;
 impl Strategy for Gossip {
     const NAME: &'static str = "gossip";
     type Config = Config;
+    const ANNOUNCES_LOCAL_NODE: bool = true;
 
     fn validate(config: &Config, local: &LocalNode) -> Vec<ConfigError> {
         config.errors(StrategyKind::Gossip, local)
@@ -65,6 +66,7 @@ impl Strategy for Gossip {
 impl Strategy for AuthenticatedGossip {
     const NAME: &'static str = "authenticated_gossip";
     type Config = Config;
+    const ANNOUNCES_LOCAL_NODE: bool = true;
 
     fn validate(config: &Config, local: &LocalNode) -> Vec<ConfigError> {
         config.errors(StrategyKind::Authenticated, local)

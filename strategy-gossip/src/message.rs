@@ -18,11 +18,12 @@
 //!   119 6 "record"             109 LLLLLLLL BYTES  heartbeat: addresses and attributes, as in `cluster_core::Node`
 //!   119 8 "interval"           109 00000004 U32    heartbeat: time until the next one at most, in milliseconds
 //!   119 7 "members"            109 00000004 U32    heartbeat: number of members that the sender knows
+//!   119 7 "unicast"            109 00000002 U16    heartbeat: port at which the sender needs heartbeats by unicast
 //!
 //!   119 2 "to"                 109 LLLLLLLL NAME   solicit, request: node that has to answer; page: node that requested it
 //!   119 5 "after"              109 LLLLLLLL NAME   last name before the page; empty for the first page
 //!   119 5 "nodes"              109 LLLLLLLL BYTES  page: a `cluster_core::NodeList`
-//!   119 10 "heartbeats"        109 LLLLLLLL BYTES  page: for each node a [`LastHeartbeat`], 12 bytes
+//!   119 10 "heartbeats"        109 LLLLLLLL BYTES  page: for each node a [`LastHeartbeat`], 14 bytes
 //!   119 4 "rest"               109 00000004 U32    page: number of members after it
 //! ```
 //!
@@ -41,7 +42,7 @@
 //! are read in all four encodings, and unknown keys are skipped. [`crate::protection`] describes the rest of a
 //! datagram.
 
-use std::{borrow::Cow, net::Ipv4Addr, time::Duration};
+use std::{borrow::Cow, net::Ipv4Addr, num::NonZeroU16, time::Duration};
 
 use cluster_sdk::{LocalNode, Node, NodeList, NodeName};
 
@@ -84,6 +85,8 @@ pub(crate) struct Heartbeat {
     pub(crate) interval: Option<Duration>,
     /// Number of members that the sender knows, including itself. 0 for libcluster.
     pub(crate) members: u32,
+    /// Port of the sender, if it has seeds. Then multicast may not reach it.
+    pub(crate) port: Option<NonZeroU16>,
 }
 
 /// Request for a page of the member list.
@@ -114,6 +117,8 @@ pub(crate) struct Page<'a> {
 pub(crate) struct LastHeartbeat {
     /// Address from which the heartbeat came.
     pub(crate) from: Ipv4Addr,
+    /// See [`Heartbeat::port`].
+    pub(crate) port: Option<NonZeroU16>,
     pub(crate) age: Duration,
     pub(crate) interval: Duration,
 }
@@ -128,7 +133,7 @@ impl<'a> Message<'a> {
     /// Creates the message of a libcluster node, which contains only its name.
     pub(crate) fn of_libcluster(sender: NodeName) -> Self {
         let node = Node::new(sender.clone());
-        let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0 });
+        let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None });
         Self { sender, cluster: None, incarnation: None, content }
     }
 
@@ -162,6 +167,9 @@ impl<'a> Message<'a> {
                 if let Some(interval) = heartbeat.interval {
                     map.binary("interval", &millis(interval).to_be_bytes());
                     map.binary("members", &heartbeat.members.to_be_bytes());
+                }
+                if let Some(port) = heartbeat.port {
+                    map.binary("unicast", &port.get().to_be_bytes());
                 }
             }
             Content::Solicit(to) => {
@@ -198,11 +206,11 @@ impl<'a> Message<'a> {
 
 impl LastHeartbeat {
     /// Size of an encoded value in bytes.
-    pub(crate) const BYTES: usize = 12;
+    pub(crate) const BYTES: usize = 14;
 
     fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
-        let parts = self.from.octets().into_iter();
+        let parts = self.from.octets().into_iter().chain(self.port.map_or(0, NonZeroU16::get).to_be_bytes());
         let parts = parts.chain(millis(self.age).to_be_bytes()).chain(millis(self.interval).to_be_bytes());
         bytes.iter_mut().zip(parts).for_each(|(byte, part)| *byte = part);
         bytes
@@ -210,10 +218,12 @@ impl LastHeartbeat {
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (from, rest) = bytes.split_first_chunk::<4>()?;
+        let (port, rest) = rest.split_first_chunk::<2>()?;
         let (age, interval) = rest.split_first_chunk::<4>()?;
         let duration = |bytes: [u8; 4]| Duration::from_millis(u32::from_be_bytes(bytes).into());
         Some(Self {
             from: (*from).into(),
+            port: NonZeroU16::new(u16::from_be_bytes(*port)),
             age: duration(*age),
             interval: duration(interval.try_into().ok()?),
         })
@@ -263,6 +273,7 @@ struct Fields<'a> {
     record: Option<&'a [u8]>,
     interval: Option<u32>,
     members: Option<u32>,
+    port: Option<u16>,
     to: Option<&'a str>,
     after: Option<&'a str>,
     nodes: Option<&'a [u8]>,
@@ -292,6 +303,7 @@ impl<'a> Fields<'a> {
             (_, b"record") => self.record.replace(reader.binary()?).is_some(),
             (_, b"interval") => self.interval.replace(u32::from_be_bytes(array(reader)?)).is_some(),
             (_, b"members") => self.members.replace(u32::from_be_bytes(array(reader)?)).is_some(),
+            (_, b"unicast") => self.port.replace(u16::from_be_bytes(array(reader)?)).is_some(),
             (_, b"to") => self.to.replace(text(reader)?).is_some(),
             (_, b"after") => self.after.replace(text(reader)?).is_some(),
             (_, b"nodes") => self.nodes.replace(reader.binary()?).is_some(),
@@ -316,6 +328,7 @@ impl<'a> Fields<'a> {
                 node: Node::from_entry_bytes(sender.clone(), self.record.unwrap_or_default()).ok()?,
                 interval: self.interval.map(|millis| Duration::from_millis(millis.into())),
                 members: self.members.unwrap_or_default(),
+                port: self.port.and_then(NonZeroU16::new),
             }),
             Kind::Solicit => Content::Solicit(self.to?.into()),
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),

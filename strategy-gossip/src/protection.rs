@@ -108,14 +108,14 @@ impl Protection {
             Ciphers::Authenticated(ciphers) => {
                 let header = Header::of(datagram)?;
                 let mut opened =
-                    ciphers.iter().filter(|cipher| cipher.open(header, datagram, buffer).is_some());
+                    ciphers.iter().filter(|cipher| cipher.of(header).open(datagram, buffer).is_some());
                 let cipher = opened.next()?;
                 let (timestamp, content) = buffer.split_first_chunk()?;
                 let message = match header {
                     Header::Own => Message::split(content).filter(|(_, rest)| rest.is_empty())?.0,
                     Header::Libcluster => {
                         let mut message = Message::of_libcluster(str::from_utf8(content).ok()?.parse().ok()?);
-                        if cipher.is_own(header, datagram, buffer) {
+                        if cipher.of(header).has_derived_nonce(datagram, buffer) {
                             message.content = Content::ForLibcluster;
                         }
                         message
@@ -153,7 +153,7 @@ impl Protection {
                     Content::ForLibcluster => Header::Libcluster,
                     _ => Header::Own,
                 };
-                ciphers.first().map(|cipher| cipher.seal(header, &plain)).unwrap_or_default()
+                ciphers.first().map(|cipher| cipher.of(header).seal(&plain)).unwrap_or_default()
             }
         }
     }

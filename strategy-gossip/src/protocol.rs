@@ -5,31 +5,32 @@
 //! heartbeats, pages of the member list -> protection -> datagrams        sent
 //! ```
 
+mod destinations;
 mod fetch;
 mod peers;
 mod received;
-mod replays;
 mod schedule;
 
 use std::{
     borrow::Cow,
-    collections::BTreeSet,
-    net::Ipv4Addr,
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, SocketAddrV4},
+    num::NonZeroU16,
     time::{Duration, Instant},
 };
 
-use cluster_sdk::{Changes, LocalNode, Node, NodeName, Now};
+use cluster_sdk::{
+    Changes, LocalNode, Node, NodeName, Now,
+    datagram::{ReplayError, ReplayGuard},
+};
 
 pub use self::received::Received;
+pub(crate) use self::received::{ALL, Tally};
 use self::{
+    destinations::Destinations,
     fetch::Fetch,
     peers::{PeerUpdate, Peers},
-    replays::{Refusal, Replays},
     schedule::Schedule,
-};
-pub(crate) use self::{
-    received::{ALL, Tally},
-    replays::millis,
 };
 pub use crate::protection::Protection;
 use crate::{
@@ -63,7 +64,13 @@ pub struct Protocol {
     /// Protection of the datagrams. `None` until the secret has been read.
     protection: Option<Protection>,
     peers: Peers,
-    replays: Replays,
+    /// Senders by name, and by whether they are a daemon or libcluster next to it.
+    replays: ReplayGuard<(NodeName, bool)>,
+    /// Port of the local node.
+    port: NonZeroU16,
+    /// Whether the local node has seeds. Then it uses unicast for all daemons.
+    has_seeds: bool,
+    destinations: Destinations,
     schedule: Schedule,
     /// Nodes from which a heartbeat is requested together with the next own one.
     solicitations: BTreeSet<String>,
@@ -88,7 +95,10 @@ impl Protocol {
             record: None,
             protection: None,
             peers: Peers::new(config),
-            replays: Replays::new(config.max_clock_skew.get(), now.wall),
+            replays: ReplayGuard::new(config.max_clock_skew.get(), now.wall),
+            port: config.port,
+            has_seeds: !config.unicast.is_empty(),
+            destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
             solicitations: BTreeSet::new(),
             fetch: None,
@@ -107,24 +117,20 @@ impl Protocol {
     /// # Errors
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
     pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
-        let name = local.name.clone().filter(|_| local.present);
         self.solicitations.extend(local.solicited.difference(&self.local.solicited).cloned());
         self.solicitations.retain(|name| local.solicited.contains(name));
-        let previous = std::mem::replace(&mut self.local.solicited, local.solicited.clone());
-        let is_only_solicited = previous != local.solicited && self.local == local;
+        let has_other_requests =
+            (&self.local.solicited, self.local.monitored) != (&local.solicited, local.monitored);
+        (self.local.solicited, self.local.monitored) = (local.solicited.clone(), local.monitored);
         // libcluster ignores solicitations, but connects the sender of a heartbeat.
-        if !is_only_solicited || !self.solicitations.is_empty() {
+        if !(has_other_requests && self.local == local) || !self.solicitations.is_empty() {
             self.schedule.request(now);
         }
         self.local = local;
-        let Some(name) = name else {
-            self.record = None;
-            return Ok(());
-        };
-        let record = record(&self.local, &name);
-        let result = record.as_ref().map(|_record| ()).map_err(Clone::clone);
-        self.record = Some(record.unwrap_or_else(|_too_large| Node::new(name)));
-        result
+        let record = if self.local.present { record(&self.local) } else { Ok(None) };
+        let bare = || LocalNode { addresses: Vec::new(), attributes: BTreeMap::new(), ..self.local.clone() };
+        self.record = record.clone().unwrap_or_else(|_too_large| bare().description());
+        record.map(drop)
     }
 
     /// Replaces the local node. Addresses and attributes are left out if they do not fit in a datagram.
@@ -150,7 +156,12 @@ impl Protocol {
 
     /// Returns the maximum time until the next heartbeat.
     pub(crate) fn interval(&self) -> Duration {
-        self.peers.interval()
+        self.peers.interval(self.local.monitored && self.schedule.is_settled())
+    }
+
+    /// Returns the addresses that receive each datagram in addition to the configured ones.
+    pub fn destinations(&mut self, now: Instant) -> Vec<SocketAddrV4> {
+        self.destinations.current(now)
     }
 
     // Received datagrams
@@ -177,10 +188,10 @@ impl Protocol {
             return Received::OtherCluster;
         }
         if let Some(timestamp) = opened.timestamp {
-            match self.replays.check(sender, incarnation.is_some(), timestamp, now.wall) {
+            match self.replays.check((sender.clone(), incarnation.is_some()), timestamp, now.wall) {
                 Ok(()) => {}
-                Err(Refusal::Duplicate) => return Received::Duplicate,
-                Err(Refusal::ClockSkew) => return Received::ClockSkew,
+                Err(ReplayError::Duplicate) => return Received::Duplicate,
+                Err(ReplayError::ClockSkew) => return Received::ClockSkew,
             }
         }
         if self.local.name.as_ref() == Some(sender) {
@@ -196,13 +207,27 @@ impl Protocol {
         let update = match content {
             Content::Heartbeat(heartbeat) => {
                 let update = self.peers.handle_heartbeat(now.instant, from, *incarnation, heartbeat);
-                self.handle_heartbeat(now.instant, heartbeat, update);
+                if matches!(update, PeerUpdate::New | PeerUpdate::Changed | PeerUpdate::Renewed) {
+                    let is_new_address =
+                        incarnation.is_some() && self.learn(from, heartbeat.port, now.instant);
+                    self.handle_heartbeat(
+                        now.instant,
+                        heartbeat,
+                        update == PeerUpdate::New || is_new_address,
+                    );
+                }
                 update
             }
-            Content::Leave => match self.peers.handle_leave(now.instant, from, sender, *incarnation) {
-                PeerUpdate::Changed | PeerUpdate::Renewed => return Received::Leave,
-                refused => refused,
-            },
+            Content::Leave => {
+                let address = SocketAddrV4::new(from, self.peers.port(sender).unwrap_or(self.port).get());
+                match self.peers.handle_leave(now.instant, from, sender, *incarnation) {
+                    PeerUpdate::Changed | PeerUpdate::Renewed => {
+                        self.destinations.remove(address);
+                        return Received::Leave;
+                    }
+                    refused => refused,
+                }
+            }
             Content::Solicit(to) => {
                 if self.local.name.as_ref().is_some_and(|name| name.as_str() == to) {
                     self.schedule.request(now.instant);
@@ -227,10 +252,21 @@ impl Protocol {
         }
     }
 
+    /// Adds the address of a daemon to the destinations, if it or the local node uses unicast. Returns whether it is new.
+    fn learn(&mut self, host: Ipv4Addr, port: Option<NonZeroU16>, now: Instant) -> bool {
+        let port = port.or_else(|| self.has_seeds.then_some(self.port));
+        port.filter(|_| self.peers.is_allowed_address(host))
+            .is_some_and(|port| self.destinations.learn(SocketAddrV4::new(host, port.get()), now))
+    }
+
     /// Answers a new node, and requests the member list if the sender knows more members.
-    fn handle_heartbeat(&mut self, now: Instant, heartbeat: &Heartbeat, update: PeerUpdate) {
+    fn handle_heartbeat(&mut self, now: Instant, heartbeat: &Heartbeat, is_new: bool) {
         let Some(local) = self.record.as_ref().map(Node::name) else { return };
-        if update == PeerUpdate::New && self.peers.is_answered_by(local, heartbeat.node.name()) {
+        // A daemon that has restarted next to its node knows only itself. With unicast, only its seeds receive that.
+        let is_alone = heartbeat.members == 1;
+        let has_only_seeds = heartbeat.port.is_some() && heartbeat.members < self.peers.members();
+        let is_chosen = || self.peers.is_answered_by(local, heartbeat.node.name());
+        if (is_new || is_alone) && (has_only_seeds || is_chosen()) {
             self.schedule.request(now + ANSWER_DELAY_MAX.mul_f64(self.random.f64()));
         }
         let is_recent = |at: Instant| now.saturating_duration_since(at) < FETCH_INTERVAL;
@@ -245,7 +281,9 @@ impl Protocol {
     /// Whether the local node knows clearly fewer members than another one.
     fn knows_fewer(&self, members: u32) -> bool {
         let own = self.peers.members();
-        members > own.saturating_add(own / 10)
+        // Nodes that are missing send their own heartbeats soon, unless they do not know the address of this node.
+        let is_exact = self.has_seeds || self.fetched_at.is_none() && self.local.monitored;
+        members > own.saturating_add(if is_exact { 0 } else { own / 10 })
     }
 
     fn handle_request(&mut self, sender: &NodeName, request: &Request<'_>) {
@@ -261,6 +299,10 @@ impl Protocol {
             let Ok(node) = record.to_node() else { return };
             if self.local.name.as_ref() != Some(node.name()) {
                 self.peers.handle_listed(now, &node, *heartbeat);
+                let is_daemon = node.incarnation().is_some() && self.peers.is_allowed(node.name());
+                if is_daemon && self.learn(heartbeat.from, heartbeat.port, now) {
+                    self.schedule.request(now);
+                }
             }
             last = Some(node);
         }
@@ -297,10 +339,11 @@ impl Protocol {
         let Some(record) = self.record.clone().filter(|_| self.protection.is_some()) else {
             return Vec::new();
         };
-        let interval = self.peers.interval();
+        let interval = self.interval();
         if self.schedule.handle_timeout(now.instant, interval, &mut self.random) {
             let members = self.peers.members();
-            let heartbeat = Heartbeat { node: record, interval: Some(interval), members };
+            let port = self.has_seeds.then_some(self.port);
+            let heartbeat = Heartbeat { node: record, interval: Some(interval), members, port };
             contents.extend([Content::Heartbeat(heartbeat), Content::ForLibcluster]);
             let solicitations = std::mem::take(&mut self.solicitations);
             contents.extend(solicitations.into_iter().map(|to| Content::Solicit(to.into())));

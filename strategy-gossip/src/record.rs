@@ -1,6 +1,6 @@
 //! Description of the local node in its heartbeats.
 
-use std::time::Duration;
+use std::{num::NonZeroU16, time::Duration};
 
 use cluster_sdk::{LocalNode, Node, NodeName};
 
@@ -32,24 +32,24 @@ pub(crate) fn protection_bytes_max() -> usize {
     (PREFIX.len() + cipher::OVERHEAD_BYTES).max(authenticated::OVERHEAD_BYTES)
 }
 
-/// Returns the local node with its addresses and attributes.
+/// Returns the description of the local node, or `None` if it has no name.
 ///
 /// # Errors
 /// [`TooLarge`] if the heartbeat would not fit in a datagram.
-pub(crate) fn record(local: &LocalNode, name: &NodeName) -> Result<Node, TooLarge> {
-    let mut node = Node::new(name.clone());
-    for address in &local.addresses {
-        node = node.address(address);
-    }
-    node = node.with_attributes(local.attributes.iter().map(|(key, value)| (&**key, &**value)));
-
-    let heartbeat = Heartbeat { node: node.clone(), interval: Some(Duration::MAX), members: u32::MAX };
+pub(crate) fn record(local: &LocalNode) -> Result<Option<Node>, TooLarge> {
+    let Some(node) = local.description() else { return Ok(None) };
+    let heartbeat = Heartbeat {
+        node: node.clone(),
+        interval: Some(Duration::MAX),
+        members: u32::MAX,
+        port: NonZeroU16::new(1),
+    };
     let mut encoded = Vec::new();
     if let Some(message) = Message::of(local, Content::Heartbeat(heartbeat)) {
         message.encode(&mut encoded);
     }
     let bytes = encoded.len() + protection_bytes_max();
-    if bytes > DATAGRAM_BYTES_MAX { Err(TooLarge::new(local, name, bytes)) } else { Ok(node) }
+    if bytes > DATAGRAM_BYTES_MAX { Err(TooLarge::new(local, node.name(), bytes)) } else { Ok(Some(node)) }
 }
 
 impl TooLarge {
@@ -74,26 +74,26 @@ mod tests {
     use super::*;
     use crate::protection::Protection;
 
-    fn local(attribute_bytes: usize) -> (LocalNode, NodeName) {
+    fn local(attribute_bytes: usize) -> LocalNode {
         let name: NodeName = "app@10.0.0.7".parse().unwrap();
-        let local = LocalNode {
+        LocalNode {
             cluster: "blue".to_owned(),
-            name: Some(name.clone()),
+            name: Some(name),
             addresses: vec!["10.0.0.7:9000".to_owned()],
             attributes: [("zone", "eu-1".to_owned()), ("notes", "x".repeat(attribute_bytes))]
                 .map(|(key, value)| (key.to_owned(), value))
                 .into(),
             ..LocalNode::default()
-        };
-        (local, name)
+        }
     }
 
     #[test]
     fn a_heartbeat_that_is_too_large_is_rejected() {
-        let largest = (0..).map(local).take_while(|(local, name)| record(local, name).is_ok());
-        let (local_node, name) = largest.last().unwrap();
-        let node = record(&local_node, &name).unwrap();
-        let heartbeat = Heartbeat { node, interval: Some(Duration::MAX), members: u32::MAX };
+        let largest = (0..).map(local).take_while(|local| record(local).is_ok());
+        let local_node = largest.last().unwrap();
+        let node = record(&local_node).unwrap().unwrap();
+        let heartbeat =
+            Heartbeat { node, interval: Some(Duration::MAX), members: u32::MAX, port: NonZeroU16::new(1) };
         let message = Message::of(&local_node, Content::Heartbeat(heartbeat)).unwrap();
         for (protection, spare) in [
             (Protection::gossip(&["s".to_owned()]), 16),
@@ -102,10 +102,9 @@ mod tests {
             let bytes = protection.seal(&message, 1).len();
             assert!((DATAGRAM_BYTES_MAX - spare..=DATAGRAM_BYTES_MAX).contains(&bytes), "{bytes}");
         }
-        let (local, name) = local(1_500);
         assert_eq!(
-            record(&local, &name).unwrap_err().to_string(),
-            "the heartbeat would have 1713 bytes, but a datagram has at most 1400: the name takes 12, the name of \
+            record(&local(1_500)).unwrap_err().to_string(),
+            "the heartbeat would have 1729 bytes, but a datagram has at most 1400: the name takes 12, the name of \
              the cluster 4, addresses 13, attributes 1513 (`notes` alone 1505); shorten them under [node]"
         );
     }

@@ -132,10 +132,15 @@ impl Registry for Postgres {
         let incarnation = i64::try_from(node.incarnation().unwrap_or_default()).unwrap_or(i64::MAX);
         let addresses: Vec<_> = node.addresses().collect();
         let attributes = serde_json::to_string(&node.attribute_map())?;
-        let state = if node.is_leaving() { "left" } else { "up" };
+        let state = match (node.has_left(), node.is_leaving()) {
+            (true, _) => "left",
+            (false, true) => "leaving",
+            (false, false) => "up",
+        };
+        let failure = node.failure();
         let ttl = ttl.as_secs_f64() * 1_000.0;
         let sweep_probability = SWEEPS_PER_INTERVAL / self.living().max(1) as f64;
-        let parameters: [Parameter<'_>; 8] = [
+        let parameters: [Parameter<'_>; 9] = [
             (&self.cluster, Type::TEXT),
             (&name, Type::TEXT),
             (&incarnation, Type::INT8),
@@ -144,6 +149,7 @@ impl Registry for Postgres {
             (&state, Type::TEXT),
             (&ttl, Type::FLOAT8),
             (&sweep_probability, Type::FLOAT8),
+            (&failure, Type::TEXT),
         ];
         let announce = self.table.announce();
         let connection = &self.connection;
@@ -157,7 +163,7 @@ impl Registry for Postgres {
         };
         let rows =
             rows.map_err(|err| error::reason(&format!("writing to the table {}", self.table), &err))?;
-        if let Some(channel) = self.channel.as_ref().filter(|_| !node.is_leaving()) {
+        if let Some(channel) = self.channel.as_ref().filter(|_| state == "up") {
             let parameters: [Parameter<'_>; 2] = [(&channel.reveal()?, Type::TEXT), (&name, Type::TEXT)];
             let notified = connection.query("SELECT pg_notify($1, $2)::text", &parameters).await;
             notified.map_err(|err| error::reason("NOTIFY", &err))?;
@@ -236,14 +242,15 @@ impl Postgres {
             let known = previous.remove(name).or_else(|| self.entries.remove(name));
             let state = row.try_get::<_, Option<&str>>("state")?.unwrap_or_default();
             let left = Duration::try_from_secs_f64(row.try_get("seconds_left")?)?;
-            has_overdue |= state == "up" && left.is_zero();
+            let is_living = matches!(state, "up" | "leaving");
+            has_overdue |= is_living && left.is_zero();
             if state == "expired" || left.is_zero() {
                 continue;
             }
             let node = decode(row, name, state).map_err(|err| Reason::new(format!("row {name:?}: {err:#}")));
             let read_at = known.filter(|known| known.node == node).map(|known| known.read_at);
             is_surprised |= read_at.is_none() && row.try_get::<_, Option<bool>>("is_settled")? == Some(true);
-            let ends_at = (state != "up").then(|| now + left);
+            let ends_at = (!is_living).then(|| now + left);
             self.entries.insert(name.to_owned(), Entry { node, read_at: read_at.unwrap_or(now), ends_at });
         }
         self.entries.retain(|_, entry| entry.ends_at.is_none_or(|end| now < end));
@@ -284,10 +291,16 @@ fn decode(row: &Row, name: &str, state: &str) -> Result<Node> {
         serde_json::from_str(row.try_get("attributes").context("attributes")?)
             .context("attributes must be an object of strings")?;
     node = node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    node = row
+        .try_get::<_, Option<&str>>("failure")
+        .context("failure")?
+        .into_iter()
+        .fold(node, Node::with_failure);
     match state {
         "up" => Ok(node),
-        "left" => Ok(node.with_leaving()),
-        _ => bail!("state must be up, left or expired"),
+        "leaving" => Ok(node.with_leaving()),
+        "left" => Ok(node.with_left()),
+        _ => bail!("state must be up, leaving, left or expired"),
     }
 }
 

@@ -60,6 +60,7 @@ impl TableName {
                  state       text        NOT NULL,
                  changed_at  timestamptz NOT NULL,
                  expires_at  timestamptz NOT NULL,
+                 failure     text,
                  PRIMARY KEY (cluster, name)
              ) WITH (fillfactor = 50);
              CREATE INDEX ON {table} (cluster, changed_at);
@@ -84,7 +85,7 @@ impl TableName {
         let table = self.quoted();
         format!(
             "SELECT clock.now, current_setting('transaction_read_only')::bool AS is_read_only,
-                    name, incarnation, addresses, attributes::text, state,
+                    name, incarnation, addresses, attributes::text, state, failure,
                     extract(epoch FROM least(greatest(expires_at, clock.now), clock.now + interval '24 hours')
                         - clock.now)::float8 AS seconds_left,
                     changed_at BETWEEN $2 AND clock.now - interval '1 second' AS is_settled
@@ -99,30 +100,33 @@ impl TableName {
     /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only changes.
     ///
     /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds, probability of
-    /// a sweep.
+    /// a sweep, failure.
     pub(crate) fn announce(&self) -> String {
         let (table, channel) = (self.quoted(), self.channel());
         format!(
             "WITH put AS (
                  INSERT INTO {table} AS n
-                 VALUES ($1, $2, $3, $4, $5::jsonb, $6, now(), now() + $7 * interval '1 millisecond')
+                 VALUES ($1, $2, $3, $4, $5::jsonb, $6, now(), now() + $7 * interval '1 millisecond', $9)
                  ON CONFLICT (cluster, name) DO UPDATE SET
                      incarnation = excluded.incarnation,
                      addresses = excluded.addresses,
                      attributes = excluded.attributes,
                      state = excluded.state,
+                     failure = excluded.failure,
                      expires_at = excluded.expires_at,
                      changed_at = CASE
-                         WHEN (n.incarnation, n.addresses, n.attributes, n.state) IS DISTINCT FROM
-                             (excluded.incarnation, excluded.addresses, excluded.attributes, excluded.state)
+                         WHEN (n.incarnation, n.addresses, n.attributes, n.state, n.failure) IS DISTINCT FROM
+                             (excluded.incarnation, excluded.addresses, excluded.attributes, excluded.state,
+                              excluded.failure)
                          THEN now() ELSE n.changed_at END
-                 WHERE n.incarnation = excluded.incarnation OR excluded.state = 'up'
-                     AND (n.incarnation > excluded.incarnation AND n.state = 'up' AND n.expires_at > now()) IS NOT TRUE
+                 WHERE n.incarnation = excluded.incarnation OR excluded.state <> 'left'
+                     AND (n.incarnation > excluded.incarnation AND n.state IN ('up', 'leaving')
+                          AND n.expires_at > now()) IS NOT TRUE
                  RETURNING n.changed_at = now() AS is_changed, n.xmax = 0 AS is_new
              ), silent AS (
                  SELECT name FROM {table}
                  WHERE (SELECT random() < $8) AND cluster = $1 AND name <> $2
-                     AND state = 'up' AND expires_at < now()
+                     AND state IN ('up', 'leaving') AND expires_at < now()
                  FOR UPDATE SKIP LOCKED
              ), marked AS (
                  UPDATE {table} SET state = 'expired', changed_at = now()
@@ -140,7 +144,7 @@ impl TableName {
         let table = self.quoted();
         format!(
             "DELETE FROM {table}
-             WHERE cluster = $1 AND state <> 'up' AND expires_at < now() - interval '1 hour'"
+             WHERE cluster = $1 AND state NOT IN ('up', 'leaving') AND expires_at < now() - interval '1 hour'"
         )
     }
 }

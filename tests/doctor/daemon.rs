@@ -76,7 +76,7 @@ fn reports_that_no_service_listens_on_a_node() {
     let plugins = Plugins::with(&[FAULTY]);
     let port = free_port();
     let config = format!(
-        "[node]\nname = \"{A}\"\n[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{B}\"] }}\nconnect = {{ tcp = {{ port = {port} }} }}\n"
+        "[node]\nname = \"{A}\"\n[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{B}\"] }}\nconnect = {{ tcp = {{ port = {port}, hold = true }} }}\n"
     );
     let setup = Setup::new(&config, plugins.path());
     setup.diagnose().hide(&port, "PORT").check(&expect![[r#"

@@ -13,7 +13,7 @@ fn a_lost_connection_is_made_again() {
     let port = service.local_addr().unwrap().port();
     let host = start(&format!(
         "[topologies.t]\nstrategy = \"fixed\"\nconfig = {{ nodes = [\"{APP}\"] }}\n\
-         connect = {{ tcp = {{ port = {port}, isolation = \"process\" }} }}\n"
+         connect = {{ tcp = {{ port = {port}, hold = true, isolation = \"process\" }} }}\n"
     ));
     let (connection, _) = service.accept().unwrap();
     host.wait_up(&[APP, SELF, STEADY[0], STEADY[1]]);

@@ -72,7 +72,7 @@ fn connects_the_pods_of_a_service() {
     let (listeners, port) = Listener::all([A, B, C, D]);
     let start = |node| {
         let topology = format!(
-            "connect = {{ tcp = {{ port = {port} }} }}\nopts = {{ retry = {{ first = \"50ms\", cap = \"200ms\" }} }}"
+            "connect = {{ tcp = {{ port = {port}, hold = true }} }}\nopts = {{ retry = {{ first = \"50ms\", cap = \"200ms\" }} }}"
         );
         site.launch(config(node, &topology, &site.access_options()), &[])
     };
@@ -128,7 +128,7 @@ fn disconnects_a_removed_pod() {
     let site = Site::new();
     let (listeners, port) = Listener::all([A, B]);
     site.publish([A, B]);
-    let topology = format!("connect = {{ tcp = {{ port = {port} }} }}");
+    let topology = format!("connect = {{ tcp = {{ port = {port}, hold = true }} }}");
     let host = site.launch(config(A, &topology, &site.access_options()), &[]);
     host.wait_up(&[A, B]);
     host.wait_for("the connection", || (listeners[1].open_connections() == 1).then_some(()));
@@ -166,7 +166,7 @@ fn needs_no_requests_after_list_and_watch() {
 fn a_pod_does_not_connect_to_itself() {
     let site = Site::new();
     let (listeners, port) = Listener::all([A, B]);
-    let topology = format!("connect = {{ tcp = {{ port = {port} }} }}");
+    let topology = format!("connect = {{ tcp = {{ port = {port}, hold = true }} }}");
     site.publish([A, B]);
 
     let same = site.launch(config(A, &topology, &site.access_options()), &[("POD_IP", "127.0.0.1")]);

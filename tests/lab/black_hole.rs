@@ -6,7 +6,7 @@ use std::net::{TcpListener, UdpSocket};
 use super::{GOSSIP_PORT, run};
 use crate::gossip_wire::heartbeat;
 
-const CONNECT: &str = "connect = { tcp = { port = 9000 } }";
+const CONNECT: &str = "connect = { tcp = { port = 9000, hold = true } }";
 
 /// Connection attempts to many dead addresses delay neither heartbeats nor connections to living nodes.
 #[test]

@@ -55,7 +55,7 @@ fn measure(table: &Table, members: usize) -> Result<()> {
         served.url(),
         account.path()
     );
-    let tcp = format!("{{ tcp = {{ port = {} }} }}", accept_connections()?);
+    let tcp = format!("{{ tcp = {{ port = {}, hold = true }} }}", accept_connections()?);
     let cases = [
         ("epmd", &fixed, "'none'"),
         ("file", &format!("path = {:?}", file.path()), "'none'"),

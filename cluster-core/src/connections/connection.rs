@@ -122,6 +122,10 @@ impl Connection {
         matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
     }
 
+    pub(crate) fn has_been_up(&self) -> bool {
+        self.turned_at.is_some()
+    }
+
     pub(crate) fn reachability(&self) -> Reachability {
         match self.down_since {
             _ if self.is_up() => Reachability::Up,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
-    topology::{Answer, CompleteAnswer, News, NodeChange, Topology},
+    topology::{Answer, CompleteAnswer, NodeChange, Recovery, Topology},
 };
 use crate::{
     name::{NodeName, TopologyName},
@@ -240,8 +240,8 @@ impl Topology {
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
             if is_changed {
-                let news = news(known, &node);
-                accepted.changes.push(NodeChange { news, ..NodeChange::new(node.name()) });
+                let recovery = recovery(known, &node);
+                accepted.changes.push(NodeChange { recovery, ..NodeChange::new(node.name()) });
                 known.node = node;
                 is_described_again |= known.parts & !part != 0;
             }
@@ -321,15 +321,15 @@ impl Difference {
 }
 
 /// Returns what a new description shows about a known node.
-fn news(known: &ReportedNode, node: &Node) -> News {
+fn recovery(known: &ReportedNode, node: &Node) -> Recovery {
     let incarnations = known.node.incarnation().zip(node.incarnation());
     if incarnations.is_some_and(|(old, new)| old != new) {
-        News::Started
-    } else if node.is_ready() && !known.node.is_ready() {
-        News::Ready
+        Recovery::Started
+    } else if node.is_available() && !known.node.is_available() {
+        Recovery::Ready
     } else if known.absence() == Some(Absence::Silent) {
-        News::Resumed
+        Recovery::Resumed
     } else {
-        News::None
+        Recovery::None
     }
 }

@@ -64,11 +64,6 @@ impl ReportedNode {
         }
     }
 
-    /// Whether the node counts as up where there are no connections.
-    pub(crate) fn is_up(&self) -> bool {
-        self.node.is_ready() && self.absence() != Some(Absence::Silent)
-    }
-
     /// Returns when the node is removed unless its source reports it again.
     pub(crate) fn removed_at(&self, prune: &PrunePolicy, reachability: Reachability) -> Option<Now> {
         let Status::Unconfirmed { absence, since } = self.status else { return None };

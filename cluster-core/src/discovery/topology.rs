@@ -86,13 +86,13 @@ pub(super) struct Answer {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NodeChange {
     pub(crate) node: NodeName,
-    pub(crate) news: News,
+    pub(crate) recovery: Recovery,
     pub(crate) reason: Option<&'static str>,
 }
 
-/// Event that a new report of a node shows, in addition to its description.
+/// Way in which a node has become available again. Each variant implies the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum News {
+pub(crate) enum Recovery {
     None,
     /// A node that was silent sends heartbeats.
     Resumed,
@@ -104,7 +104,7 @@ pub(crate) enum News {
 
 impl NodeChange {
     pub(super) fn new(node: &NodeName) -> Self {
-        Self { node: node.clone(), news: News::None, reason: None }
+        Self { node: node.clone(), recovery: Recovery::None, reason: None }
     }
 
     pub(super) fn left(node: &NodeName) -> Self {

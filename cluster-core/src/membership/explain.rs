@@ -35,7 +35,14 @@ impl Membership {
         let member = self.members.get(name).cloned();
         let (reported_by, connections): (Vec<_>, Vec<_>) = (reported_by.collect(), connections.collect());
         let is_known = member.is_some() || !(reported_by.is_empty() && connections.is_empty());
-        is_known.then(|| Explanation { name: name.clone(), member, reported_by, connections })
+        let failure_detector = self.observed(name).liveness;
+        is_known.then(|| Explanation {
+            name: name.clone(),
+            member,
+            reported_by,
+            connections,
+            failure_detector,
+        })
     }
 }
 

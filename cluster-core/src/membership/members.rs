@@ -1,8 +1,8 @@
 //! Derives the members from the reports and the connections, and the events from changes of members.
 
-use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
+use std::{sync::Arc, time::SystemTime};
 
-use super::Membership;
+use super::{Membership, observations::Observed};
 use crate::{
     connections::{Connection, Reachability},
     discovery::{Absence, ReportedNode, Topology},
@@ -10,6 +10,7 @@ use crate::{
     member::{ConnectionState, Member, MemberState, MemberTopology},
     name::{NodeName, TopologyName},
     node::Node,
+    observation::Liveness,
     reason::Reason,
     time::Now,
 };
@@ -42,7 +43,12 @@ impl Cause {
 impl Membership {
     /// Updates a member, and adds the events for what has changed.
     pub(super) fn refresh(&mut self, node: &NodeName, cause: &Cause, now: Now) {
-        let change = Change { node, cause, now };
+        self.emit_changes(Change { node, cause, now });
+        self.index_observation(node);
+    }
+
+    fn emit_changes(&mut self, change: Change<'_>) {
+        let Change { node, cause, now } = change;
         let old = self.members.get(node).cloned();
         let new = self.member(node, old.as_deref(), now.wall);
         let was_up = old.as_deref().is_some_and(Member::is_up);
@@ -113,39 +119,39 @@ impl Membership {
         if let Some(local) = self.local.as_ref().filter(|local| local.name() == name) {
             return Some(self.local_member(local, old, wall));
         }
-        let (mut addresses, mut attributes) = (Vec::new(), BTreeMap::new());
-        let (mut topologies, mut incarnation) = (Vec::new(), None);
-        let (mut is_leaving, mut is_reported_up) = (false, false);
+        let observed = self.observed(name);
+        let (mut addresses, mut topologies, mut incarnation) = (Vec::new(), Vec::new(), None);
+        // If several topologies report the node, the first one by name takes precedence.
+        let mut descriptions = Vec::new();
+        let mut is_reported_up = false;
         let mut was_up = old.is_some_and(|old| matches!(old.state, MemberState::Up | MemberState::Down));
         for topology in self.topologies.values() {
             let Some(reported) = topology.get(name) else { continue };
-            // If several topologies report the node, the first one by name takes precedence.
             incarnation = incarnation.or_else(|| reported.node.incarnation());
             for address in reported.node.addresses() {
                 if !addresses.contains(&address) {
                     addresses.push(address);
                 }
             }
-            let own: BTreeMap<_, _> = reported.node.attributes().collect();
-            for (key, value) in own {
-                attributes.entry(key).or_insert(value);
-            }
-            is_leaving |= reported.node.is_leaving();
-            is_reported_up |= reported.is_up();
+            let current = observed.current(reported);
+            descriptions.push(current);
+            is_reported_up |=
+                current.is_ready() && (observed.is_alive() || reported.absence() != Some(Absence::Silent));
             let connection = self.connection(topology, name);
-            was_up |= connection.is_some_and(|connection| connection.turned_at.is_some());
-            topologies.push(member_topology(topology, reported, connection));
+            was_up |= connection.is_some_and(Connection::has_been_up);
+            topologies.push(member_topology(topology, reported, connection, &observed));
         }
         if topologies.is_empty() {
             return None;
         }
+        descriptions.extend(&observed.node);
         let mut member = Member {
             name: name.clone(),
             is_self: false,
             state: MemberState::Discovered,
             incarnation,
             addresses: addresses.into_iter().map(str::to_owned).collect(),
-            attributes: attributes.into(),
+            attributes: descriptions.iter().rev().flat_map(|node| node.attributes()).collect(),
             topologies: topologies.into(),
             since: wall,
             reason: None,
@@ -154,26 +160,33 @@ impl Membership {
             member.share(old);
         }
         let is_up = if member.has_connector() { member.is_connected() } else { is_reported_up };
-        let reason = || member.topologies.iter().find_map(|report| report.reason.clone());
-        (member.state, member.reason) = if is_leaving {
+        // A connection outlasts a restart of the daemon.
+        let applies = |it: &Liveness| it.is_dead() && !(*it == Liveness::Stopped && member.is_connected());
+        let verdict = observed.liveness.filter(applies).and_then(Liveness::reason);
+        let failure = descriptions.iter().find_map(|node| node.failure()).map(Reason::from);
+        let not_up = |was_up| if was_up { MemberState::Down } else { MemberState::Discovered };
+        (member.state, member.reason) = if verdict.is_some() {
+            (MemberState::Down, verdict)
+        } else if failure.is_some() {
+            (not_up(old.is_some_and(|old| old.state != MemberState::Discovered)), failure)
+        } else if descriptions.iter().any(|node| node.is_leaving()) {
             (MemberState::Leaving, Some("its source reports that it is leaving".into()))
         } else if is_up {
             (MemberState::Up, None)
-        } else if was_up {
-            (MemberState::Down, reason())
         } else {
-            (MemberState::Discovered, reason())
+            (not_up(was_up), member.topologies.iter().find_map(|report| report.reason.clone()))
         };
         member.since = old.filter(|old| old.state == member.state).map_or(wall, |old| old.since);
         Some(member)
     }
 
     fn local_member(&self, local: &Node, old: Option<&Member>, wall: SystemTime) -> Member {
-        let was_up = old.is_some_and(|old| matches!(old.state, MemberState::Up | MemberState::Down));
-        let state = match &self.absence {
-            None => MemberState::Up,
-            Some(_) if was_up => MemberState::Down,
-            Some(_) => MemberState::Discovered,
+        let was_up = old.is_some_and(|old| old.state != MemberState::Discovered);
+        let (state, reason) = match self.absence.clone() {
+            None if local.is_leaving() => (MemberState::Leaving, Some("it is draining".into())),
+            None => (MemberState::Up, None),
+            reason if was_up => (MemberState::Down, reason),
+            reason => (MemberState::Discovered, reason),
         };
         Member {
             name: local.name().clone(),
@@ -184,7 +197,7 @@ impl Membership {
             attributes: local.attributes().collect(),
             topologies: Arc::default(),
             since: old.filter(|old| old.state == state).map_or(wall, |old| old.since),
-            reason: self.absence.clone(),
+            reason,
         }
     }
 
@@ -198,6 +211,7 @@ fn member_topology(
     topology: &Topology,
     reported: &ReportedNode,
     connection: Option<&Connection>,
+    observed: &Observed,
 ) -> MemberTopology {
     let (state, since, reason) = match connection {
         Some(connection) => (connection.shown(), connection.since, connection.reason.clone()),
@@ -207,14 +221,14 @@ fn member_topology(
     let is_connected = matches!(state, ConnectionState::Up | ConnectionState::Unknown);
     let is_shown = match reported.absence() {
         Some(Absence::Missing { .. }) => true,
-        // The connection proves that the node runs.
-        Some(Absence::Silent) => !is_connected,
+        // The connection or the failure detector proves that the node runs.
+        Some(Absence::Silent) => !is_connected && !observed.is_alive(),
         // A restart or a reload of the daemon must not cause events.
         Some(Absence::Restored | Absence::Replaced) | None => false,
     };
     let reachability = connection.map_or(Reachability::Unknown, Connection::reachability);
     let missing = reported.missing(&topology.spec.prune, reachability).filter(|_| is_shown);
-    let not_ready = (state == ConnectionState::None && !reported.node.is_ready())
+    let not_ready = (state == ConnectionState::None && !observed.current(reported).is_ready())
         .then(|| "its source reports it as not ready".into());
     MemberTopology {
         name: topology.spec.name.clone(),

@@ -1,8 +1,8 @@
 //! Membership: which nodes are in the cluster, and which of them are up. `docs/membership.md` has the rules.
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
-//! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`] and [`Membership::handle_timeout`].
-//!   The last one is due at the time that [`Membership::poll_timeout`] returns.
+//! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],
+//!   [`Membership::handle_observation`] and [`Membership::handle_timeout`]. The last one is due at the time that [`Membership::poll_timeout`] returns.
 //! - **Outputs:** [`Membership::take_effects`] returns operations for the connectors, and [`Membership::take_events`]
 //!   returns events.
 //! - **State:** [`Membership::snapshot`], which is cheap for any number of members, and [`Membership::explain`].
@@ -14,6 +14,7 @@
 
 mod explain;
 mod members;
+mod observations;
 mod restore;
 mod status;
 
@@ -28,7 +29,7 @@ use std::{
 
 use imbl::OrdMap;
 
-use self::members::Cause;
+use self::{members::Cause, observations::Observed};
 pub use crate::{
     connections::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
@@ -38,7 +39,7 @@ pub use crate::{
 };
 use crate::{
     connections::{ConnectionChange, Connector, Demand, Reachability, Wanted},
-    discovery::{Absence, Accepted, News, NodeChange, Topology},
+    discovery::{Absence, Accepted, NodeChange, Recovery, Topology},
     event::Event,
     member::{Health, Member, Snapshot, TopologyStatus},
     name::{NodeName, TopologyName},
@@ -112,6 +113,10 @@ pub struct Membership {
     statuses: OrdMap<TopologyName, Arc<TopologyStatus>>,
     topologies: BTreeMap<TopologyName, Topology>,
     connectors: BTreeMap<ConnectorId, Connector>,
+    /// Results of the failure detector, for members only.
+    observations: BTreeMap<NodeName, Observed>,
+    /// Members that are up although their daemon does not answer the failure detector.
+    unmonitored: BTreeSet<NodeName>,
     /// Attempts of connectors that were removed.
     dials: Dials,
     effects: Vec<Effect>,
@@ -132,6 +137,8 @@ impl Membership {
             statuses: OrdMap::new(),
             topologies: BTreeMap::new(),
             connectors: BTreeMap::new(),
+            observations: BTreeMap::new(),
+            unmonitored: BTreeSet::new(),
             dials: Dials::default(),
             effects: Vec::new(),
             events: Vec::new(),
@@ -258,7 +265,7 @@ impl Membership {
             let nodes: Vec<_> = topology.names().cloned().collect();
             let cause = Cause::new(&name, "its topology has another connector");
             for node in &nodes {
-                self.update(node, News::None, &cause, now);
+                self.update(node, Recovery::None, &cause, now);
             }
         }
         self.finish(now);
@@ -280,7 +287,7 @@ impl Membership {
         let Some(topology) = self.topologies.remove(name) else { return };
         let cause = Cause::new(name, "the topology was removed");
         for node in topology.names() {
-            self.update(node, News::None, &cause, now);
+            self.update(node, Recovery::None, &cause, now);
         }
         self.finish(now);
     }
@@ -363,7 +370,7 @@ impl Membership {
             })
             .collect();
         for name in &names {
-            self.update(node, News::None, &Cause::new(name, "an operator removed the node"), now);
+            self.update(node, Recovery::None, &Cause::new(name, "an operator removed the node"), now);
         }
         self.finish(now);
         names
@@ -373,19 +380,19 @@ impl Membership {
 
     /// Handles the changes of nodes in a topology.
     fn apply(&mut self, topology: &TopologyName, changes: Vec<NodeChange>, now: Now) {
-        for NodeChange { node, news, reason } in changes {
+        for NodeChange { node, recovery, reason } in changes {
             let reason = reason.map(Into::into);
-            let has_restarted = news == News::Started;
+            let has_restarted = recovery == Recovery::Started;
             let cause = Cause { topology: Some(topology.clone()), reason, has_restarted, has_failed: false };
-            self.update(&node, news, &cause, now);
+            self.update(&node, recovery, &cause, now);
         }
     }
 
     /// Updates the connections of a node and its member after a change in a topology.
-    fn update(&mut self, node: &NodeName, news: News, cause: &Cause, now: Now) {
+    fn update(&mut self, node: &NodeName, recovery: Recovery, cause: &Cause, now: Now) {
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
-            let demand = self.demand(id, node, news);
+            let demand = self.demand(id, node, recovery);
             if let Some(connector) = self.connectors.get_mut(&id) {
                 connector.demand(node, demand, now);
             }
@@ -394,13 +401,15 @@ impl Membership {
     }
 
     /// Returns what the topologies of a connector want of the connection to a node.
-    fn demand(&self, connector: ConnectorId, node: &NodeName, news: News) -> Demand {
+    fn demand(&self, connector: ConnectorId, node: &NodeName, recovery: Recovery) -> Demand {
         let mut addresses: Vec<String> = Vec::new();
-        let (mut is_wanted, mut is_kept, mut is_silent) = (false, false, true);
+        let observed = self.observed(node);
+        let (mut is_wanted, mut is_silent) = (false, !observed.is_alive());
+        let mut is_kept = observed.is_alive() && !observed.is_available();
         for topology in self.topologies.values() {
             let Some(reported) = topology.get(node) else { continue };
             // If one source reports that the node leaves or is not ready, no connector dials it.
-            is_kept |= reported.node.is_leaving() || !reported.node.is_ready();
+            is_kept |= !observed.current(reported).is_available();
             if topology.spec.connector == Some(connector) {
                 is_wanted = true;
                 is_silent &= reported.absence() == Some(Absence::Silent);
@@ -419,14 +428,15 @@ impl Membership {
         Demand {
             wanted,
             addresses: addresses.into(),
-            is_news: news > News::None,
-            is_fresh: news > News::Resumed,
+            is_news: recovery > Recovery::None,
+            is_fresh: recovery > Recovery::Resumed,
         }
     }
 
     /// Handles the consequences of an input: removes nodes that are due, starts operations, and updates the topologies.
     fn finish(&mut self, now: Now) {
-        let is_draining = self.topologies.values().any(|topology| topology.is_local_leaving);
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving)
+            || self.topologies.values().any(|topology| topology.is_local_leaving);
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
@@ -441,7 +451,7 @@ impl Membership {
             self.handle_topology_timeout(name, now);
         }
         for (id, connector) in &mut self.connectors {
-            connector.start_due(now, attempt_filter(&self.topologies, *id, now));
+            connector.start_due(now, attempt_filter(&self.topologies, &self.observations, *id, now));
             self.effects.append(&mut connector.effects);
         }
         self.publish_statuses(now);
@@ -450,7 +460,7 @@ impl Membership {
     /// Schedules the attempts whose nodes have announced themselves.
     fn resume_attempts(&mut self, now: Now) {
         for (id, connector) in &mut self.connectors {
-            connector.resume(attempt_filter(&self.topologies, *id, now));
+            connector.resume(attempt_filter(&self.topologies, &self.observations, *id, now));
         }
     }
 
@@ -552,13 +562,16 @@ impl Membership {
 }
 
 /// Returns a function that decides whether a topology of a connector allows an attempt to connect a node.
+/// An answer to the failure detector replaces an announcement, because it proves that the node has the secret.
 fn attempt_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
+    observations: &BTreeMap<NodeName, Observed>,
     connector: ConnectorId,
     now: Now,
 ) -> impl Fn(&NodeName, Instant) -> bool {
     move |node, due| {
         let mut own = topologies.values().filter(|topology| topology.spec.connector == Some(connector));
-        own.any(|topology| topology.allows_attempt(node, due, now.instant))
+        observations.get(node).is_some_and(Observed::is_available)
+            || own.any(|topology| topology.allows_attempt(node, due, now.instant))
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Membership, members::Cause};
 use crate::{
     connections::{Connection, Connector, State, UNKNOWN_MAX, Wanted},
-    discovery::News,
+    discovery::Recovery,
     member::{ConnectionState, Member, MemberState, MemberTopology},
     name::TopologyName,
     node::Node,
@@ -50,7 +50,7 @@ impl Membership {
         }
         for member in &members {
             let cause = self.removal_cause(member);
-            self.update(&member.name, News::None, &cause, now);
+            self.update(&member.name, Recovery::None, &cause, now);
         }
         for name in topologies {
             if !self.topologies.contains_key(name) {
@@ -73,14 +73,21 @@ impl Membership {
 }
 
 /// Converts a member to a node, as if each source had reported all of its properties.
-fn node(member: &Member) -> Node {
+pub(super) fn node(member: &Member) -> Node {
     let node = member.addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
     let node = node.with_attributes(member.attributes.iter());
     let node = match member.incarnation {
         Some(incarnation) => node.with_incarnation(incarnation),
         None => node,
     };
-    if member.state == MemberState::Leaving { node.with_leaving() } else { node }
+    let is_of_topology = member.topologies.iter().any(|report| report.reason == member.reason);
+    match (member.state, &member.reason) {
+        _ if member.is_self => node,
+        (MemberState::Leaving, _) => node.with_leaving(),
+        // The reason is that of a check or of the failure detector.
+        (_, Some(reason)) if !is_of_topology => node.with_failure(reason.message()),
+        _ => node,
+    }
 }
 
 impl Connector {

@@ -2,13 +2,13 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use cluster_client::{Forgotten, Hook, Topology};
+use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::Registry;
 
 use super::counters::ApiCounters;
 use crate::{
-    controller::{ReloadError, Reloaded},
+    controller::{ReloadError, Reloaded, UpdateError},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
@@ -77,6 +77,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Removes a node from the topologies that do not report it any more. Returns `None` if the node is unknown.
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;
+
+    /// Drains the local node, or changes its attributes.
+    fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
     /// Returns the plugins as of the last start or reload, and the topologies that use them.
     fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)>;

@@ -43,7 +43,8 @@ pub struct Limits {
     pub connections_max: usize,
     /// Time for the header of a request, and for an idle connection.
     pub header_read_timeout: Duration,
-    /// Interval of comments in event streams. They let both sides detect a lost connection.
+    /// Interval of comments in event streams. They let both sides detect a lost connection. The default is below the
+    /// time-out of 5 s that some clients have, such as httpx.
     pub keep_alive_interval: Duration,
     /// Time for requests in progress when the server stops.
     pub drain_max: Duration,
@@ -55,7 +56,7 @@ impl Default for Limits {
         Self {
             connections_max: files_max.map_or(CONNECTIONS_MAX, |max| CONNECTIONS_MAX.min(max / 2)),
             header_read_timeout: Duration::from_secs(10),
-            keep_alive_interval: Duration::from_secs(15),
+            keep_alive_interval: Duration::from_secs(3),
             drain_max: Duration::from_secs(1),
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use axum::body::{Body, Bytes};
 use cluster_client::{Members, Resync};
-use cluster_core::{EventLog, Member, NodeName, Snapshot};
+use cluster_core::{Cursor, Member, NodeName, Snapshot};
 use futures_util::stream;
 use serde::Serialize;
 
@@ -35,8 +35,7 @@ enum Format {
 
 impl MemberList {
     /// Creates the response of `/v1/members`.
-    pub(super) fn json(log: &EventLog, local_node: Option<NodeName>) -> Self {
-        let (cursor, snapshot) = log.latest();
+    pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
         let (epoch, revision) = (cursor.epoch, cursor.revision);
         let complete = snapshot.is_complete();
         Self::between(&Members { epoch, revision, local_node, complete, members: Vec::new() }, snapshot)

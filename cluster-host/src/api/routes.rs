@@ -4,18 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
-    extract::{
-        Path, Query, Request, State,
-        rejection::{PathRejection, QueryRejection},
-    },
-    http::{HeaderMap, HeaderValue, Uri, header::ACCEPT},
+    body::{Body, to_bytes},
+    extract::{FromRequestParts, Path, Query, Request, State, rejection::PathRejection},
+    http::{HeaderMap, HeaderValue, Uri, header::ACCEPT, request::Parts},
     middleware::{self, Next},
     response::Response,
-    routing::{MethodRouter, get, post},
+    routing::{MethodRouter, get, patch, post},
 };
-use cluster_client::{Hooks, Topologies};
+use cluster_client::{Hooks, MemberFilter, Topologies};
 use cluster_core::{Cursor, NodeName, TopologyName};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -29,13 +27,19 @@ use super::{
     response::{JSON, TEXT, respond, respond_json},
     sse::{End, EventEncoder, EventStream},
 };
-use crate::{controller::ReloadError, status::plugin_list};
+use crate::{
+    controller::{ReloadError, UpdateError},
+    status::plugin_list,
+};
 
 /// Description of the API. A test creates it from the types.
 const OPENAPI: &str = include_str!("openapi.json");
 const LAST_EVENT_ID: &str = "last-event-id";
 /// Cursor of a member list in text format.
 const X_CURSOR: &str = "x-cursor";
+const BODY_BYTES_MAX: usize = 64 * 1024;
+/// Time limit for the body of a request, so that a client cannot occupy a connection.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// State that the handlers share.
 pub(super) struct AppState {
@@ -48,11 +52,12 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 10] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 11] {
     [
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
         ("/v1/members/{name}/forget", post(forget)),
+        ("/v1/node", patch(update_node)),
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
         ("/v1/hooks", get(hooks)),
@@ -85,13 +90,24 @@ async fn count_request(State(counters): State<Arc<ApiCounters>>, request: Reques
     response
 }
 
+/// Query parameters of a request. Each `T` rejects unknown ones, so that a wrong filter does not select everything.
+struct Parameters<T>(T);
+
 #[derive(Debug, Deserialize)]
-struct MembersQuery {
-    format: Option<MembersFormat>,
+#[serde(deny_unknown_fields)]
+struct NoParameters {}
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        Query::try_from_uri(&parts.uri)
+            .map(|Query(query)| Self(query))
+            .map_err(|error| bad_request(error.body_text()))
+    }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum MembersFormat {
     Json,
     Text,
@@ -99,15 +115,33 @@ enum MembersFormat {
 
 async fn members(
     State(state): State<Arc<AppState>>,
-    query: Result<Query<MembersQuery>, QueryRejection>,
+    Parameters(parameters): Parameters<Vec<(String, String)>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let Query(MembersQuery { format }) = query.map_err(|error| bad_request(error.body_text()))?;
-    let log = state.backend.log();
-    match format.unwrap_or_else(|| MembersFormat::accepted(&headers)) {
-        MembersFormat::Json => Ok(respond(JSON, MemberList::json(log, state.backend.node()).into_body())),
+    let (mut format, mut filter) = (MembersFormat::accepted(&headers), MemberFilter::default());
+    for (name, value) in &parameters {
+        match (name.as_str(), value.as_str()) {
+            ("format", "json") => format = MembersFormat::Json,
+            ("format", "text") => format = MembersFormat::Text,
+            ("format", _) => {
+                return Err(bad_request(format!("format {value:?} is not valid; write json or text")));
+            }
+            _ => filter.add(name, value).map_err(|error| bad_request(error.to_string()))?,
+        }
+    }
+    let (cursor, mut snapshot) = state.backend.log().latest();
+    if let Some(name) = filter.topologies.iter().find(|name| !snapshot.topologies.contains_key(*name)) {
+        return Err(bad_request(format!("there is no topology {name}")).with_help("see /v1/topologies"));
+    }
+    if filter != MemberFilter::default() {
+        snapshot.members =
+            snapshot.members.into_iter().filter(|(_, member)| filter.matches(member)).collect();
+    }
+    match format {
+        MembersFormat::Json => {
+            Ok(respond(JSON, MemberList::json(cursor, snapshot, state.backend.node()).into_body()))
+        }
         MembersFormat::Text => {
-            let (cursor, snapshot) = log.latest();
             let mut response = respond(TEXT, MemberList::text(snapshot).into_body());
             if let Ok(cursor) = HeaderValue::try_from(cursor.to_string()) {
                 response.headers_mut().insert(X_CURSOR, cursor);
@@ -134,6 +168,7 @@ impl MembersFormat {
 async fn explain(
     State(state): State<Arc<AppState>>,
     name: Result<Path<String>, PathRejection>,
+    _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let name = node_name(name)?;
     let explanation = state.backend.explain(name.clone()).await;
@@ -143,6 +178,7 @@ async fn explain(
 async fn forget(
     State(state): State<Arc<AppState>>,
     name: Result<Path<String>, PathRejection>,
+    _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let name = node_name(name)?;
     let is_local = state.backend.node().is_some_and(|local| local == name);
@@ -161,6 +197,31 @@ async fn forget(
     }
 }
 
+async fn update_node(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+    body: Body,
+) -> Result<Response, Problem> {
+    let body =
+        tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await.ok().and_then(Result::ok);
+    let body = body.ok_or_else(|| {
+        bad_request(format!("the body is incomplete, or has more than {BODY_BYTES_MAX} bytes"))
+    })?;
+    let update = serde_json::from_slice(&body).map_err(|error| {
+        bad_request(format!("the body is not valid: {error}"))
+            .with_help(r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#)
+    })?;
+    let updated = state.backend.update_node(update).await.map_err(|error| {
+        let kind = match error {
+            UpdateError::NoNode => ProblemKind::LocalNode,
+            UpdateError::Attributes(_) => ProblemKind::BadRequest,
+            UpdateError::Stopping => ProblemKind::Stopping,
+        };
+        Problem::of(kind, error.to_string())
+    })?;
+    respond_json(&updated)
+}
+
 fn node_name(name: Result<Path<String>, PathRejection>) -> Result<NodeName, Problem> {
     let Path(name) = name.map_err(|error| bad_request(error.body_text()))?;
     name.parse().map_err(|error: cluster_core::NameError| bad_request(error.to_string()))
@@ -170,22 +231,29 @@ fn unknown_node(name: &NodeName) -> Problem {
     Problem::of(ProblemKind::UnknownNode, format!("node {name} is unknown"))
 }
 
-async fn plugins(State(state): State<Arc<AppState>>) -> Result<Response, Problem> {
+async fn plugins(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
     let (registry, uses) = state.backend.plugins().await;
     respond_json(&plugin_list(&registry, Some(&uses)))
 }
 
-async fn topologies(State(state): State<Arc<AppState>>) -> Result<Response, Problem> {
+async fn topologies(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
     respond_json(&Topologies { epoch, revision, topologies: state.backend.topologies() })
 }
 
-async fn hooks(State(state): State<Arc<AppState>>) -> Result<Response, Problem> {
+async fn hooks(State(state): State<Arc<AppState>>, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
     respond_json(&Hooks { epoch, revision, hooks: state.backend.hooks() })
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct ReloadQuery {
     #[serde(default)]
     dry_run: bool,
@@ -193,9 +261,8 @@ struct ReloadQuery {
 
 async fn reload(
     State(state): State<Arc<AppState>>,
-    query: Result<Query<ReloadQuery>, QueryRejection>,
+    Parameters(ReloadQuery { dry_run }): Parameters<ReloadQuery>,
 ) -> Result<Response, Problem> {
-    let Query(ReloadQuery { dry_run }) = query.map_err(|error| bad_request(error.body_text()))?;
     match state.backend.reload(dry_run).await {
         Ok(reloaded) => respond_json(&reload_result(dry_run, &reloaded)),
         Err(error) => {
@@ -212,6 +279,7 @@ async fn reload(
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct EventsQuery {
     since: Option<String>,
     follow: Option<bool>,
@@ -219,10 +287,9 @@ struct EventsQuery {
 
 async fn events(
     State(state): State<Arc<AppState>>,
-    query: Result<Query<EventsQuery>, QueryRejection>,
+    Parameters(EventsQuery { since, follow }): Parameters<EventsQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let Query(EventsQuery { since, follow }) = query.map_err(|error| bad_request(error.body_text()))?;
     let log = state.backend.log();
     // A browser that reconnects sends the first URL again, and adds the header with the last event.
     let last_event = headers.get(LAST_EVENT_ID).map(HeaderValue::to_str).transpose();
@@ -260,9 +327,8 @@ fn complete_list(state: &AppState) -> BoxFuture<'static, ()> {
 
 async fn targets(
     State(state): State<Arc<AppState>>,
-    query: Result<Query<TargetsQuery>, QueryRejection>,
+    Parameters(query): Parameters<TargetsQuery>,
 ) -> Result<Response, Problem> {
-    let Query(query) = query.map_err(|error| bad_request(error.body_text()))?;
     let (_, snapshot) = state.backend.log().snapshot();
     respond_json(&query.targets(&snapshot))
 }

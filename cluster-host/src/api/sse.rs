@@ -7,7 +7,7 @@ use std::{
     convert::Infallible,
     io::Write as _,
     sync::{Arc, Mutex, PoisonError},
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -91,7 +91,7 @@ impl EventStream {
         Self { begin: None, subscription, end, unsent: Unsent::Nothing, encoder, subscriber }
     }
 
-    /// Sends nothing until `begin` is ready.
+    /// Sends no event until `begin` is ready.
     pub(super) fn after(mut self, begin: BoxFuture<'static, ()>) -> Self {
         self.begin = Some(begin);
         self
@@ -104,7 +104,10 @@ impl EventStream {
     /// Polls for the next chunk; `None` at the end of the stream.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         if let Some(begin) = &mut self.begin {
-            ready!(begin.as_mut().poll(cx));
+            if begin.as_mut().poll(cx).is_pending() {
+                let End::Shutdown { keep_alive, .. } = &mut self.end else { return Poll::Pending };
+                return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into()));
+            }
             self.begin = None;
         }
         loop {

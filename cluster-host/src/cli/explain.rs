@@ -191,6 +191,13 @@ pub(super) fn print(
             }
         }
     }
+    if let Some(liveness) = known.failure_detector {
+        writeln!(out, "\nfailure detector\n  {liveness}")?;
+        if let Some(reason) = liveness.reason() {
+            writeln!(out, "    {reason}")?;
+            reason.help().map_or(Ok(()), |help| writeln!(out, "    Suggested fix: {help}"))?;
+        }
+    }
     if !known.reported_by.is_empty() {
         writeln!(out, "\nreported by")?;
     }
@@ -293,6 +300,9 @@ fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) ->
     }
     if !node.is_ready() {
         writeln!(out, "    its strategy reports it as not ready")?;
+    }
+    if let Some(failure) = node.failure() {
+        writeln!(out, "    {}", plain(failure))?;
     }
     if let Some(missing) = &report.missing {
         writeln!(out, "    {}", plain(&missing_text(missing, now)))?;

@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use clap::Args;
 use cluster_client::Members;
 
-use super::{ApiArgs, CommandError, Exit, member_table, output::Colour, show, watch};
+use super::{ApiArgs, CommandError, Exit, filter::FilterArgs, member_table, output::Colour, show, watch};
 use crate::clock;
 
 /// List the members of the cluster
@@ -14,20 +14,22 @@ use crate::clock;
 States:
   discovered  a strategy reports the node, but it was never connected
   up          the node is connected; with connect = \"none\", a strategy reports it as ready
-  down        the connection is lost, and cluster-host is reconnecting
+  down        the connection is lost, its check fails, or the failure detector finds it dead
   leaving     the node announced that it leaves
 
 Examples:
   cluster-host members
   cluster-host members --watch
-  cluster-host members --json | jq -r '.members[] | select(.state == \"up\") | .name'")]
+  cluster-host members --state up --attribute role=api --json | jq -r '.members[].name'")]
 pub(super) struct MembersArgs {
     /// Print one JSON object: {epoch, revision, self, members}; with --watch, one event per line
     #[arg(long)]
     json: bool,
     /// Update the list continuously, until Ctrl-C
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["state", "topology", "attribute"])]
     watch: bool,
+    #[command(flatten)]
+    filter: FilterArgs,
     #[command(flatten)]
     api: ApiArgs,
 }
@@ -37,7 +39,8 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     if args.watch {
         return watch::run(client, args.json, out).await;
     }
-    let response = client.get("/v1/members").await?;
+    let response =
+        client.get(format!("/v1/members?{}", args.filter.parse()?.query()).trim_end_matches('?')).await?;
     let topologies = if args.json { Vec::new() } else { client.topologies().await?.topologies };
     show(out, &response, args.json, |out| {
         let members: Members = response.json()?;

@@ -8,12 +8,14 @@ mod discover;
 mod doctor;
 mod events;
 mod explain;
+mod filter;
 mod follow;
 mod forget;
 mod hooks;
 pub(crate) mod logging;
 mod member_table;
 mod members;
+mod node;
 mod options;
 mod output;
 pub mod plugins;
@@ -34,7 +36,7 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use cluster_client::{Address, Client, Error as ClientError, Response};
+use cluster_client::{Address, Client, Error as ClientError, FilterError, Response};
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
@@ -93,6 +95,8 @@ enum CliCommand {
     Reload(reload::ReloadArgs),
     Wait(wait::WaitArgs),
     Ready(ready::ReadyArgs),
+    Drain(node::DrainArgs),
+    Attributes(node::AttributesArgs),
     Forget(forget::ForgetArgs),
     Hooks(hooks::HooksArgs),
     /// List strategies and connectors, or show the options of one of them
@@ -236,6 +240,8 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Explain(args) => request(async |out| explain::run(args, out).await).into(),
         CliCommand::Topologies(args) => request(async |out| topologies::run(args, out).await).into(),
         CliCommand::Forget(args) => request(async |out| forget::run(args, out).await).into(),
+        CliCommand::Drain(args) => request(async |out| node::drain(args, out).await).into(),
+        CliCommand::Attributes(args) => request(async |out| node::attributes(args, out).await).into(),
         CliCommand::Hooks(args) => request(async |out| hooks::run(args, out).await).into(),
         CliCommand::Reload(args) => request(async |out| reload::run(args, out).await).into(),
         CliCommand::Wait(args) => request(async |out| wait::run(args, out).await).into(),
@@ -309,6 +315,8 @@ enum CommandError {
     NoResponse(Address),
     #[error("cannot send a request to the daemon: {0}")]
     Credentials(#[from] CredentialFileError),
+    #[error(transparent)]
+    Filter(#[from] FilterError),
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
@@ -323,7 +331,7 @@ impl CommandError {
                 _ => Exit::Unreachable,
             },
             Self::NoResponse(_) => Exit::Unreachable,
-            Self::Credentials(_) => Exit::Usage,
+            Self::Credentials(_) | Self::Filter(_) => Exit::Usage,
             // The reader of the output has ended, as `head` does.
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Success,
             Self::Output(_) => Exit::Negative,

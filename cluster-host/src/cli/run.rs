@@ -71,13 +71,15 @@ struct Prepared {
     addresses: [Option<String>; 2],
     /// Whether changes of the configuration file take effect immediately.
     watch: bool,
+    /// Whether the parent process makes the connections.
+    has_own_connections: bool,
 }
 
 /// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
 fn prepare(args: &RunArgs, start: Option<StartMessage>, mut registry: Registry) -> anyhow::Result<Prepared> {
     let (loaded, resumed) = match (start, &args.config) {
-        (Some(StartMessage { config, optional, incarnation, members, .. }), _) => {
-            (stdio::start::load(config, optional, &mut registry), Some((incarnation, members)))
+        (Some(StartMessage { config, optional, incarnation, members, update, .. }), _) => {
+            (stdio::start::load(config, optional, &mut registry), Some((incarnation, members, update)))
         }
         (None, Some(file)) => (config::check(file, &|name| std::env::var(name).ok(), &mut registry), None),
         (None, None) => anyhow::bail!("--config is required"),
@@ -95,6 +97,7 @@ fn prepare(args: &RunArgs, start: Option<StartMessage>, mut registry: Registry) 
     let probes = probes.map(Listener::bind_probes).transpose()?;
     let addresses = [&api, &probes].map(|listener| Some(listener.as_ref()?.address().to_string()));
     let watch = config.reload.watch;
+    let has_own_connections = config.topologies.values().any(|topology| topology.connect.name() == "stdio");
     // With `--stdio`, the parent process keeps the members.
     let node = config.node.as_ref().filter(|_| !args.stdio);
     let state = node.and_then(|node| {
@@ -113,17 +116,18 @@ fn prepare(args: &RunArgs, start: Option<StartMessage>, mut registry: Registry) 
     if let Some(file) = &args.config {
         builder = builder.reload_from(file);
     }
-    if let Some((incarnation, members)) = resumed {
-        builder = builder.resume(incarnation, members);
-    }
-    Ok(Prepared { builder, addresses, watch })
+    builder = match resumed {
+        Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
+        None => builder.sidecar(),
+    };
+    Ok(Prepared { builder, addresses, watch, has_own_connections })
 }
 
 async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let Prepared { builder, addresses: [api, probe_address], watch } = prepared;
+    let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections } = prepared;
     let host = builder.start()?;
     let node = host.handle().node();
     info!(
@@ -163,12 +167,12 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
                 });
             }
             Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
-                Ok(ParentExit::Leave) => break info!(cause = "the local node leaves", "stopping"),
-                // The local node may run again soon. So the daemon does not announce that the node leaves.
-                Ok(ParentExit::Closed) | Err(_) => {
+                // If the application has ended, so have its connections. Otherwise it only restarts the daemon.
+                Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
                     host.stop_for_restart().await;
                     return Ok(());
                 }
+                _ => break info!(cause = "the local node leaves", "stopping"),
             },
             // Removes finished reloads from the set, which would otherwise grow.
             Some(_ended) = reloads.join_next() => {}

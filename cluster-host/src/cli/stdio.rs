@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use cluster_client::{EventMessage, Resync};
+use cluster_client::{EventMessage, NodeUpdate, Resync};
 use cluster_core::{Delivery, Event, Member, NodeName, Snapshot, Subscription};
 use cluster_plugin::connectors::stdio::{self, OperationResult, send};
 use serde::Deserialize;
@@ -45,6 +45,9 @@ pub(super) struct StartMessage {
     /// Members from before a restart of the daemon.
     #[serde(default)]
     pub(super) members: Vec<Member>,
+    /// Changes of the local node from before a restart of the daemon.
+    #[serde(default)]
+    pub(super) update: NodeUpdate,
 }
 
 /// Further line of standard input.
@@ -63,6 +66,8 @@ enum Message {
     ConnectionDown { node: NodeName, reason: String },
     /// A request for the text of `cluster-host explain`.
     Explain { node: String },
+    /// A change of the local node. Its JSON is parsed later, so that an invalid one receives an answer.
+    Update { update: Value },
     /// A check that the daemon does not hang.
     Ping,
     /// The local node ends, and the other nodes must know.
@@ -160,6 +165,12 @@ fn handle_messages(runtime: &Handle, host: &HostHandle) -> ParentExit {
             Ok(Message::Explain { node }) => {
                 let text = runtime.block_on(explain(host, &node));
                 drop(send(&json!({ "type": "explanation", "node": node, "text": text })));
+            }
+            Ok(Message::Update { update }) => {
+                let update = serde_json::from_value(update).map_err(|error| error.to_string());
+                let apply =
+                    |update| runtime.block_on(host.update_node(update)).map_err(|error| error.to_string());
+                drop(send(&json!({ "type": "updated", "error": update.and_then(apply).err() })));
             }
             Ok(Message::Ping) => {
                 if runtime.block_on(host.is_alive()) {

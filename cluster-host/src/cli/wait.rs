@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write as _, io::Write, sync::Arc, time::Duration};
 
 use clap::Args;
-use cluster_client::{Client, Error as ClientError, Members, Update};
+use cluster_client::{Client, Error as ClientError, MemberFilter, Members, Update};
 use cluster_core::{
     ConnectionState, Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName,
 };
@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::{
     ApiArgs, CommandError, Exit,
+    filter::FilterArgs,
     output::{count, headline},
 };
 use crate::clock;
@@ -25,7 +26,8 @@ const NAMED_MAX: usize = 10;
 /// Wait until a number of members are up
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The local node counts too. The command also waits for the daemon to start. If time runs out, it prints
+The local node counts too. With --state, other states count instead of up.
+The command also waits for the daemon to start. If time runs out, it prints
 which members are missing and why, and the exit code is 1, or 3 if the daemon could not be reached.
 
 Examples:
@@ -35,9 +37,8 @@ pub(super) struct WaitArgs {
     /// Number of members
     #[arg(long, value_name = "N")]
     members: usize,
-    /// Count only the members of this topology
-    #[arg(long, value_name = "NAME")]
-    topology: Option<TopologyName>,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// Longest time to wait, such as 90s or 5m
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
     timeout: Duration,
@@ -79,12 +80,12 @@ struct UnhealthyTopology {
 pub(super) struct MembershipTracker(BTreeMap<NodeName, Result<(), (String, Option<String>)>>);
 
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let WaitArgs { api, members: wanted, topology, timeout, json } = args;
+    let WaitArgs { api, members: wanted, filter, timeout, json } = args;
     let client = api.client()?;
-    let topology = topology.as_ref();
+    let filter = &filter.parse()?;
     let deadline = clock::now().instant.checked_add(timeout);
     let mut members = MembershipTracker::default();
-    let mut waiting = Waiting { client: &client, topology, wanted, state: WaitState::Connecting };
+    let mut waiting = Waiting { client: &client, filter, wanted, state: WaitState::Connecting };
     let reached = match deadline {
         Some(deadline) => tokio::time::timeout_at(deadline.into(), waiting.until_reached(&mut members)).await,
         None => Ok(waiting.until_reached(&mut members).await),
@@ -100,14 +101,15 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     };
     let mut outcome = members.outcome(wanted, reached);
     if !reached {
-        let unhealthy = tokio::time::timeout(HEALTH_REQUEST_MAX, unhealthy(&client, topology)).await;
+        let unhealthy =
+            tokio::time::timeout(HEALTH_REQUEST_MAX, unhealthy(&client, filter.topologies.first())).await;
         outcome.topologies = unhealthy.ok().and_then(Result::ok).unwrap_or_default();
     }
     if json {
         serde_json::to_writer(&mut *out, &outcome).map_err(std::io::Error::from)?;
         writeln!(out)?;
     } else {
-        writeln!(out, "{}", outcome.line(timeout))?;
+        writeln!(out, "{}", outcome.line(timeout, &filter.states))?;
     }
     out.flush()?;
     Ok(if reached { Exit::Success } else { Exit::Negative })
@@ -125,7 +127,7 @@ enum WaitState {
 
 struct Waiting<'a> {
     client: &'a Client,
-    topology: Option<&'a TopologyName>,
+    filter: &'a MemberFilter,
     wanted: usize,
     state: WaitState,
 }
@@ -154,10 +156,10 @@ impl Waiting<'_> {
 
     /// Returns when enough members are up. The event stream alone would begin later, with a complete list.
     async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<(), ClientError> {
-        members.replace(&current.members, self.topology);
+        members.replace(&current.members, self.filter);
         let mut events = self.client.events(Some(current.cursor()));
         while members.up() < self.wanted {
-            members.apply(&events.next().await?, self.topology);
+            members.apply(&events.next().await?, self.filter);
         }
         Ok(())
     }
@@ -183,17 +185,17 @@ async fn unhealthy(
 }
 
 impl MembershipTracker {
-    fn replace(&mut self, members: &[Arc<Member>], topology: Option<&TopologyName>) {
-        self.0 = members.iter().map(|member| (member.name.clone(), check_member(member, topology))).collect();
+    fn replace(&mut self, members: &[Arc<Member>], filter: &MemberFilter) {
+        self.0 = members.iter().map(|member| (member.name.clone(), check_member(member, filter))).collect();
     }
 
     /// Applies an event.
-    pub(super) fn apply(&mut self, update: &Update, topology: Option<&TopologyName>) {
+    pub(super) fn apply(&mut self, update: &Update, filter: &MemberFilter) {
         match update {
-            Update::Resync(resync) => self.replace(&resync.members, topology),
+            Update::Resync(resync) => self.replace(&resync.members, filter),
             Update::Event(event) => match (&event.member, &event.node) {
                 (Some(member), _) => {
-                    self.0.insert(member.name.clone(), check_member(member, topology));
+                    self.0.insert(member.name.clone(), check_member(member, filter));
                 }
                 (None, Some(node)) => drop(self.0.remove(node)),
                 (None, None) => {}
@@ -216,9 +218,18 @@ impl MembershipTracker {
 
 /// Returns whether a member is up, or its state and the reason. A member with an unknown connection is not up: its
 /// connector has just started.
-fn check_member(member: &Member, topology: Option<&TopologyName>) -> Result<(), (String, Option<String>)> {
+fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, Option<String>)> {
+    if let Some((key, value)) =
+        filter.attributes.iter().find(|(key, value)| member.attributes.get(key) != Some(value))
+    {
+        return Err((format!("without {key}={value}"), None));
+    }
     let is_up = member.state == MemberState::Up;
-    let is_selected = |reported: &&MemberTopology| topology.is_none_or(|name| reported.name == *name);
+    if !filter.states.is_empty() && !(is_up && filter.states.contains(&MemberState::Up)) {
+        return if filter.matches(member) { Ok(()) } else { Err((member.state.to_string(), None)) };
+    }
+    let is_selected =
+        |reported: &&MemberTopology| filter.topologies.iter().all(|name| reported.name == *name);
     let selected: Vec<_> = member.topologies.iter().filter(is_selected).collect();
     if is_up && (member.is_self || selected.iter().any(|reported| is_certain(reported.connection))) {
         return Ok(());
@@ -240,8 +251,11 @@ fn is_certain(connection: ConnectionState) -> bool {
 
 impl WaitResult {
     /// Returns the result in one line, with the missing members and the reasons.
-    pub(super) fn line(&self, timeout: Duration) -> String {
-        let is_up = |number: usize| if number == 1 { "is up" } else { "are up" };
+    pub(super) fn line(&self, timeout: Duration, states: &[MemberState]) -> String {
+        let states: Vec<_> = states.iter().map(|state| state.as_str()).collect();
+        let states = if states.is_empty() { "up".to_owned() } else { states.join(" or ") };
+        let is_up = |number: usize| format!("{} {states}", if number == 1 { "is" } else { "are" });
+        let others = format!("; not {states}: ");
         if self.reached {
             return format!("{} {}", count(self.up, "member"), is_up(self.up));
         }
@@ -253,7 +267,7 @@ impl WaitResult {
             let _written = write!(line, "{name} ({state}{reason})");
         };
         for (index, MissingMember { name, state, reason }) in missing.iter().take(NAMED_MAX).enumerate() {
-            line += if index == 0 { "; not up: " } else { ", " };
+            line += if index == 0 { &others } else { ", " };
             because(&mut line, name, state, reason.as_deref());
         }
         if let Some(more) = missing.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {

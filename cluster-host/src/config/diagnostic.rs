@@ -98,6 +98,8 @@ pub struct ConfigErrors(Vec<String>);
 pub struct LoadedConfig {
     /// The configuration.
     pub config: Config,
+    /// Topologies whose nodes do not receive the result of `[node.check]`, if the plugins were checked.
+    pub(super) unannounced: Vec<cluster_core::TopologyName>,
     file: PathBuf,
     spans: SpanMap,
 }
@@ -203,7 +205,7 @@ impl Error for ConfigErrors {}
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {
-        Self { config, file: file.to_owned(), spans }
+        Self { config, unannounced: Vec::new(), file: file.to_owned(), spans }
     }
 
     /// Returns the file, as it was named.

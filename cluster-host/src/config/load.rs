@@ -77,7 +77,7 @@ impl Config {
     /// }))?;
     /// assert_eq!(config.topologies.len(), 1);
     ///
-    /// let errors = Config::from_json(json!({ "topologys": {}, "node": { "name": "app" } })).unwrap_err();
+    /// let errors = Config::from_json(json!({ "topologys": {}, "node": { "name": "app@" } })).unwrap_err();
     /// assert_eq!(errors.lines().len(), 2);
     /// assert!(errors.to_string().contains("topologys: unknown key; did you mean `topologies`?"));
     /// # Ok::<(), cluster_host::config::ConfigErrors>(())
@@ -116,7 +116,7 @@ pub fn check(
     registry: &mut Registry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let mut partial = PartialConfig::read(path, env)?;
-    partial.errors.extend(pin_and_validate(&partial.loaded, registry));
+    partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
     partial.into_result()
 }
 
@@ -124,14 +124,17 @@ pub fn check(
 pub(crate) fn check_json(value: Value, registry: &mut Registry) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let document = Document { value, spans: SpanMap::default(), errors: Vec::new() };
     let mut partial = PartialConfig::from_document("configuration".as_ref(), document);
-    partial.errors.extend(pin_and_validate(&partial.loaded, registry));
+    partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
     partial.into_result()
 }
 
 /// Applies the `[plugins]` of a configuration to the registry, and checks the options of the plugins.
-pub(crate) fn pin_and_validate(loaded: &LoadedConfig, registry: &mut Registry) -> Vec<Diagnostic> {
+pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut Registry) -> Vec<Diagnostic> {
     match registry.apply_config(&loaded.config.plugins) {
-        Ok(()) => validate(loaded, registry),
+        Ok(()) => {
+            loaded.unannounced = validate::unannounced(&loaded.config, registry);
+            validate(loaded, registry)
+        }
         Err(error) => vec![loaded.error("plugins.lock", error.to_string()).about_plugin()],
     }
 }
@@ -182,6 +185,13 @@ impl ConfigParser {
         let mut config = config.unwrap_or_default();
         if self.is_valid("api") {
             self.report("api", config.api.errors());
+        }
+        if self.is_valid("node") {
+            self.report("node", config.node_errors());
+        }
+        if let Some(detector) = config.failure_detector.as_ref().filter(|_| self.is_valid("failure_detector"))
+        {
+            self.report("failure_detector", detector.errors());
         }
         if let Some(Value::Array(hooks)) = hooks {
             config.on_event = self.hooks(&hooks);

@@ -27,10 +27,12 @@
 //! `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins; [`warnings`] finds settings
 //! that are allowed, but probably not intended.
 
+mod check;
 mod connect;
 mod diagnostic;
 mod document;
 mod expand;
+mod failure_detector;
 mod hooks;
 mod inline;
 mod lints;
@@ -49,8 +51,10 @@ mod tests;
 pub use cluster_plugin::{IsolationConfig, PluginsConfig, ProcessConfig, Variables};
 
 pub use self::{
+    check::CheckConfig,
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
     diagnostic::{ConfigErrors, Diagnostic, DiagnosticOrigin, LoadedConfig, Severity},
+    failure_detector::FailureDetectorConfig,
     hooks::{EventName, HOOKS_MAX, HookConfig},
     lints::warnings,
     load::{CONFIG_BYTES_MAX, check},
@@ -65,6 +69,7 @@ pub use self::{
 pub(crate) use self::{
     inline::inline,
     load::{check_json, pin_and_validate},
+    node::{ATTRIBUTES_MAX, attribute_error, description_bytes},
     validate::load_reason,
 };
 

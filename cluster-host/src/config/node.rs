@@ -3,15 +3,17 @@
 use std::{collections::BTreeMap, fmt::Display};
 
 use cluster_core::NodeName;
+use cluster_sdk::LocalNode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
+use super::CheckConfig;
 use crate::net::ListenAddress;
 
 /// Limit of the name of a cluster, which is part of each heartbeat.
 const CLUSTER_BYTES_MAX: usize = 255;
 /// Limit of the attributes.
-const ATTRIBUTES_MAX: usize = 64;
+pub(crate) const ATTRIBUTES_MAX: usize = 64;
 /// Limit of the key and of the value of an attribute.
 const ATTRIBUTE_BYTES_MAX: usize = 1024;
 /// Limit of the addresses.
@@ -24,7 +26,10 @@ const ADDRESSES_MAX: usize = 16;
 pub struct NodeConfig {
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
-    #[schemars(with = "String", description = "Name of the node: name@host.")]
+    #[schemars(
+        with = "String",
+        description = "Name of the node: name@host. A name without `@` gets the host name of this machine."
+    )]
     pub name: NodeName,
     /// Attributes that the other nodes receive.
     #[serde(default, deserialize_with = "attributes")]
@@ -34,6 +39,28 @@ pub struct NodeConfig {
     #[serde(default, deserialize_with = "addresses")]
     #[schemars(with = "Vec<String>")]
     pub addresses: Vec<String>,
+    /// Check of the application. The node is `up` only while it passes.
+    #[serde(default)]
+    pub check: Option<CheckConfig>,
+}
+
+/// Returns why an attribute is not valid.
+pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
+    if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
+        Some(
+            "the key of an attribute must not be empty, start with a dot, or have more than 1024 bytes"
+                .to_owned(),
+        )
+    } else {
+        (value.len() > ATTRIBUTE_BYTES_MAX)
+            .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))
+    }
+}
+
+/// Returns the encoded size of the name, the addresses and the attributes of a node.
+pub(crate) fn description_bytes(local: &LocalNode) -> usize {
+    let node = LocalNode { leaving: false, failure: None, ..local.clone() }.description();
+    node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())
 }
 
 pub(super) fn cluster_default() -> String {
@@ -55,7 +82,12 @@ pub(super) fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
 }
 
 fn node_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeName, D::Error> {
-    NodeName::try_new(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+    let mut name = String::deserialize(deserializer)?;
+    if !name.is_empty() && !name.contains('@') {
+        // Erlang completes `-sname app` in the same way.
+        name = format!("{name}@{}", rustix::system::uname().nodename().to_string_lossy());
+    }
+    NodeName::try_new(&name).map_err(D::Error::custom)
 }
 
 fn attributes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
@@ -86,12 +118,7 @@ struct NodeAddress(String);
 impl<'de> Deserialize<'de> for AttributeKey {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let key = String::deserialize(deserializer)?;
-        if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
-            let reason =
-                "the key of an attribute must not be empty, start with a dot, or have more than 1024 bytes";
-            return Err(D::Error::custom(reason));
-        }
-        Ok(Self(key))
+        attribute_error(&key, "").map_or(Ok(Self(key)), |error| Err(D::Error::custom(error)))
     }
 }
 

@@ -6,12 +6,14 @@ use std::{
 };
 
 use cluster_core::TopologyName;
+use cluster_detector::DESCRIPTION_BYTES_MAX;
 use cluster_sdk::{LocalNode, config::ConfigError};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig, TopologyConfig, node, topology,
+    FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig, TopologyConfig,
+    node, topology,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -31,6 +33,9 @@ pub struct Config {
     #[serde(default, deserialize_with = "topology::by_name")]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]
     pub topologies: BTreeMap<TopologyName, TopologyConfig>,
+    /// The failure detector between the daemons. The table enables it.
+    #[serde(default)]
+    pub failure_detector: Option<FailureDetectorConfig>,
     /// The HTTP API.
     #[serde(default)]
     pub api: ApiConfig,
@@ -84,7 +89,7 @@ pub struct ApiConfig {
     /// TLS on a port.
     #[serde(default)]
     pub tls: Option<TlsConfig>,
-    /// Whether clients with a token or a certificate may use `reload` and `forget` on a port.
+    /// Whether clients with a token or a certificate may use `reload`, `forget`, `drain` and `attributes` on a port.
     #[serde(default)]
     pub allow_writes: bool,
     /// Whether clients may send the token without TLS, for example because a proxy encrypts the connection.
@@ -103,6 +108,21 @@ impl Config {
             local.attributes.clone_from(&node.attributes);
         }
         local
+    }
+
+    /// Returns the errors of `[node]` that concern several options.
+    pub(super) fn node_errors(&self) -> Vec<ConfigError> {
+        let check = self.node.iter().flat_map(|node| &node.check).flat_map(super::CheckConfig::errors);
+        let mut errors: Vec<_> = check.map(|error| error.within("check")).collect();
+        let bytes = node::description_bytes(&self.local_node(0));
+        if self.failure_detector.is_some() && bytes > DESCRIPTION_BYTES_MAX {
+            let message = format!(
+                "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
+                 {DESCRIPTION_BYTES_MAX}; shorten them"
+            );
+            errors.push(ConfigError::new("attributes", message));
+        }
+        errors
     }
 
     /// Resolves relative paths from the directory of the configuration file.

@@ -92,7 +92,7 @@ fn reports_all_errors_together() {
         r#"
         clutser = "shop"
         [node]
-        name = "app"
+        name = "app@"
         atributes = {}
         addresses = ["10.0.0.1:9000", "two words", ""]
         [api]

@@ -5,7 +5,8 @@ use cluster_plugin::{LoadError, Registry, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
 
 use super::{
-    ConnectorConfig, Diagnostic, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, topology,
+    Config, ConnectorConfig, Diagnostic, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig,
+    topology,
 };
 
 /// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It starts no
@@ -35,7 +36,34 @@ pub fn validate(loaded: &LoadedConfig, registry: &Registry) -> Vec<Diagnostic> {
     for (name, topology) in &loaded.config.topologies {
         validator.topology(name, topology);
     }
+    if let Some(Err(reason)) =
+        loaded.config.failure_detector.as_ref().map(super::FailureDetectorConfig::secrets)
+    {
+        let error = loaded.error("failure_detector.secret", reason.message());
+        validator.errors.push(error.with_help(reason.help().map(str::to_owned)));
+    }
     validator.errors
+}
+
+/// Returns the topologies whose nodes do not receive the result of `[node.check]`.
+pub(super) fn unannounced(config: &Config, registry: &Registry) -> Vec<TopologyName> {
+    if config.failure_detector.is_some() || config.node.as_ref().is_none_or(|node| node.check.is_none()) {
+        return Vec::new();
+    }
+    let announces = |topology: &TopologyConfig| {
+        let source = registry.find(ExportKind::Strategy, &topology.strategy).ok()?;
+        let plugin =
+            open_plugin(registry, source, &topology.opts.isolation, &topology.config.to_value()).ok()?;
+        Some(
+            plugin
+                .describe()
+                .ok()?
+                .iter()
+                .any(|export| export.name == topology.strategy && export.announces_local_node),
+        )
+    };
+    let silent = config.topologies.iter().filter(|(_, topology)| announces(topology) == Some(false));
+    silent.map(|(name, _)| name.clone()).collect()
 }
 
 struct Validator<'a> {

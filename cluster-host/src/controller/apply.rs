@@ -13,12 +13,13 @@ use cluster_sdk::StopReason;
 
 use super::{
     Controller,
+    check::Checker,
     desired::{DesiredConnector, DesiredState, DesiredTopology},
     diff::{ActiveConnector, ConfigDiff, PendingRemoval, TopologyChange},
     instance::SupervisedInstance,
     spec::InstanceId,
 };
-use crate::clock;
+use crate::{clock, config::CheckConfig};
 
 /// Longest time that the members of a removed topology stay while an added topology has not reported.
 const REPORT_AWAITED_MAX: Duration = Duration::from_mins(1);
@@ -40,6 +41,10 @@ impl Controller {
         if let Some(node) = &desired.config.node {
             self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
         }
+        self.apply_check(desired.config.node.as_ref().and_then(|node| node.check.as_ref()));
+        if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
+            detector.configure(config);
+        }
         let ids = self.active.match_connectors(&desired.connectors);
         for (id, connector) in ids.iter().zip(&desired.connectors) {
             self.apply_connector(*id, connector, now);
@@ -59,6 +64,17 @@ impl Controller {
         self.remove_due();
         self.publish_local_node(now);
         diff
+    }
+
+    /// Starts, replaces or ends the check. The last result stays until a new check has one.
+    fn apply_check(&mut self, config: Option<&CheckConfig>) {
+        if self.checker.as_ref().map(|checker| &checker.config) != config {
+            self.checker =
+                config.map(|config| Checker::start(config.clone(), self.ctx.local_node.has_passed()));
+        }
+        if config.is_none() {
+            self.ctx.local_node.set_check(None);
+        }
     }
 
     fn apply_connector(&mut self, id: ConnectorId, desired: &DesiredConnector, now: Now) {

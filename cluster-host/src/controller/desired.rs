@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use cluster_core::{
-    TopologyName,
+    Reason, TopologyName,
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
 };
 use cluster_plugin::{CodeId, LoadError, LookupError, PluginHandle, Registry, TrustError, open_plugin};
@@ -55,6 +55,9 @@ pub enum StartError {
         /// One error for each wrong option.
         errors: Vec<ConfigError>,
     },
+    /// The failure detector cannot read its secret, or open its port. (operator)
+    #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
+    FailureDetector(Reason),
     /// The state directory cannot be used. (operator)
     #[error(transparent)]
     State(#[from] StateError),

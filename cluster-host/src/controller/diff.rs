@@ -2,6 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    num::NonZeroU16,
     time::Instant,
 };
 
@@ -58,12 +60,19 @@ pub(crate) type RestartRequired = Vec<&'static str>;
 pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("cluster", |one, other| one.cluster != other.cluster),
     ("node.name", |one, other| node_name(one) != node_name(other)),
+    ("failure_detector.port", |one, other| detector_address(one).0 != detector_address(other).0),
+    ("failure_detector.bind", |one, other| detector_address(one).1 != detector_address(other).1),
     ("api", |one, other| one.api != other.api),
     ("reload", |one, other| one.reload != other.reload),
     ("state", |one, other| one.state != other.state),
 ];
 
 type Differs = fn(&Config, &Config) -> bool;
+
+/// Returns the port and the address of the failure detector. Without one, there is no port.
+fn detector_address(config: &Config) -> (Option<NonZeroU16>, Option<IpAddr>) {
+    config.failure_detector.as_ref().map_or((None, None), |detector| (Some(detector.port), detector.bind))
+}
 
 fn node_name(config: &Config) -> Option<&NodeName> {
     config.node.as_ref().map(|node| &node.name)

@@ -1,34 +1,117 @@
 //! Tracks the local node: its identity, and whether it is running.
 //!
 //! Connectors that attach to the local node report both. Without such a connector the node is the one of the
-//! configuration, and it runs as long as the daemon does.
+//! configuration, and it runs as long as the daemon does, or as long as it passes its check.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use cluster_client::NodeUpdate;
 use cluster_core::{Node, Reason, membership::ConnectorId};
+use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
+
+use super::check::CheckResult;
+use crate::config::{ATTRIBUTES_MAX, attribute_error, description_bytes};
+
+/// Why a change of the local node was refused. Nothing has changed then.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum UpdateError {
+    /// The name of the local node is not known.
+    #[error("the daemon has no local node; set `name` in [node]")]
+    NoNode,
+    /// An attribute is not valid, or all of them are too large. The message contains the fix.
+    #[error("{0}")]
+    Attributes(String),
+    /// The host has stopped.
+    #[error("cluster-host is stopping")]
+    Stopping,
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct LocalNodeTracker {
     local: LocalNode,
     /// Last report of each connector that attaches to the node.
     reports: BTreeMap<ConnectorId, LocalReport>,
+    /// Attributes of the configuration, and their changes at run time.
+    configured: BTreeMap<String, String>,
+    overrides: BTreeMap<String, Option<String>>,
+    check: CheckState,
+    /// Whether the application is a process of its own that neither started the daemon nor embeds it.
+    is_sidecar: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum CheckState {
+    Unconfigured,
+    /// The check has no result yet. If the node was up before a restart of the daemon, it is shown as up until then.
+    Pending {
+        was_up: bool,
+    },
+    Done(CheckResult),
 }
 
 impl LocalNodeTracker {
     /// Creates a tracker for the node of the configuration.
     pub(crate) fn new(local: LocalNode) -> Self {
-        Self { local, reports: BTreeMap::new() }
+        let (reports, configured, overrides) = (BTreeMap::new(), local.attributes.clone(), BTreeMap::new());
+        Self { local, reports, configured, overrides, check: CheckState::Unconfigured, is_sidecar: false }
+    }
+
+    /// Marks the daemon as a sidecar.
+    pub(crate) fn set_sidecar(&mut self) {
+        self.is_sidecar = true;
+    }
+
+    /// Withholds the node from the other nodes until its check has a result.
+    pub(crate) fn await_check(&mut self, was_up: bool) {
+        self.check = CheckState::Pending { was_up };
+        self.refresh();
+    }
+
+    /// Sets the result of the check, or `None` if the check was removed.
+    pub(super) fn set_check(&mut self, result: Option<CheckResult>) {
+        self.check = result.map_or(CheckState::Unconfigured, CheckState::Done);
+        self.refresh();
+    }
+
+    /// Whether the node counts as passing its check.
+    pub(super) fn has_passed(&self) -> bool {
+        !matches!(self.check, CheckState::Pending { was_up: false } | CheckState::Done(Err(_)))
+    }
+
+    /// Applies a change at run time.
+    pub(crate) fn update(&mut self, update: NodeUpdate) -> Result<(), UpdateError> {
+        self.local.name.as_ref().ok_or(UpdateError::NoNode)?;
+        let mut next = self.clone();
+        for (key, value) in update.attributes {
+            if let Some(error) = attribute_error(&key, value.as_deref().unwrap_or_default()) {
+                return Err(UpdateError::Attributes(format!("attribute {key:.40?}: {error}")));
+            }
+            next.overrides.insert(key, value);
+        }
+        next.local.leaving = update.draining.unwrap_or(self.local.leaving);
+        next.refresh();
+        // The configuration may have more, if nothing sends it in a datagram.
+        let (bytes, count) = (description_bytes(&next.local), next.local.attributes.len());
+        if bytes > DESCRIPTION_BYTES_MAX.max(description_bytes(&self.local)) || count > ATTRIBUTES_MAX {
+            return Err(UpdateError::Attributes(format!(
+                "the node would have {count} attributes and {bytes} bytes with its name and addresses, but the limits are \
+                 {ATTRIBUTES_MAX} and {DESCRIPTION_BYTES_MAX}; remove or shorten attributes"
+            )));
+        }
+        *self = next;
+        Ok(())
     }
 
     /// Adds a connector that attaches to the node. The node is down until this connector reports it.
     pub(crate) fn await_connector(&mut self, id: ConnectorId, connector: &str) {
         let reason = format!("connector {connector} has not attached to it yet");
         self.reports.insert(id, LocalReport::Down(reason.into()));
-        self.local.present = self.is_up();
+        self.refresh();
     }
 
     /// Whether a connector reports the state of the node.
@@ -38,20 +121,20 @@ impl LocalNodeTracker {
 
     /// Removes a connector with its report.
     pub(crate) fn remove_connector(&mut self, id: ConnectorId) {
-        if self.reports.remove(&id).is_some() {
-            self.local.present = self.reports.is_empty() || self.is_up();
-        }
+        self.reports.remove(&id);
+        self.refresh();
     }
 
     /// Changes the addresses and attributes of the node.
     pub(crate) fn set_attributes(&mut self, addresses: &[String], attributes: &BTreeMap<String, String>) {
         addresses.clone_into(&mut self.local.addresses);
-        self.local.attributes.clone_from(attributes);
+        self.configured.clone_from(attributes);
+        self.refresh();
     }
 
-    /// Sets the nodes whose announcement the membership waits for.
-    pub(crate) fn set_solicited(&mut self, nodes: BTreeSet<String>) {
-        self.local.solicited = nodes;
+    /// Sets what the membership needs of the strategies: see the fields of [`LocalNode`] with these names.
+    pub(crate) fn set_requests(&mut self, solicited: BTreeSet<String>, monitored: bool) {
+        (self.local.solicited, self.local.monitored) = (solicited, monitored);
     }
 
     /// Handles the report of a connector. Reports of connectors that do not attach to the node are ignored.
@@ -65,7 +148,7 @@ impl LocalNodeTracker {
             LocalReport::Up(identity) => Some(identity.clone()),
             LocalReport::Down(_) => None,
         });
-        self.local.present = up.is_some();
+        self.refresh();
         if let Some(LocalIdentity { name, incarnation, .. }) = up {
             self.local.name = Some(name);
             // The incarnation belongs to the node. So a restart of the daemon causes no event at other nodes.
@@ -82,20 +165,26 @@ impl LocalNodeTracker {
 
     /// Returns the local node as a member, once its name is known.
     pub(crate) fn node(&self) -> Option<Node> {
-        let LocalNode { name, incarnation, addresses, attributes, .. } = &self.local;
-        let node = Node::new(name.clone()?).with_incarnation(*incarnation);
-        let node = addresses.iter().fold(node, |node, address| node.address(address));
-        Some(attributes.iter().fold(node, |node, (key, value)| node.attribute(key, value)))
+        Some(self.local.description()?.with_incarnation(self.local.incarnation))
+    }
+
+    /// Returns the local node for the failure detector, once its name and the result of its check are known.
+    pub(super) fn description(&self) -> Option<Description> {
+        let node = self.node().filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
+        let node = if self.local.present { node } else { node.with_not_ready() };
+        Some(Description { node, outlives_daemon: self.outlives_daemon() })
     }
 
     /// Returns why the node is down.
-    pub(crate) fn absence(&self) -> Option<&Reason> {
-        if self.local.present {
-            return None;
-        }
-        self.reports.values().find_map(|report| match report {
-            LocalReport::Down(reason) => Some(reason),
+    pub(crate) fn absence(&self) -> Option<Reason> {
+        let of_connectors = self.reports.values().find_map(|report| match report {
+            LocalReport::Down(reason) => Some(reason.clone()),
             LocalReport::Up(_) => None,
+        });
+        of_connectors.filter(|_| !self.is_up()).or_else(|| match &self.check {
+            CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
+            CheckState::Done(result) => result.clone().err(),
+            CheckState::Unconfigured | CheckState::Pending { was_up: true } => None,
         })
     }
 
@@ -104,11 +193,31 @@ impl LocalNodeTracker {
     pub(crate) fn stop_reason(&self) -> StopReason {
         let stays =
             |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.outlives_host);
-        if self.local.present && !self.reports.values().any(stays) {
+        let is_serving = self.outlives_daemon() && self.has_passed() && !self.local.leaving;
+        if self.local.present && !is_serving && !self.reports.values().any(stays) {
             StopReason::Leave
         } else {
             StopReason::Restart
         }
+    }
+
+    /// Whether the application runs on without the daemon. Only a check shows that the application exists.
+    fn outlives_daemon(&self) -> bool {
+        self.is_sidecar && self.check != CheckState::Unconfigured
+    }
+
+    /// Derives the fields of the local node that have several sources.
+    fn refresh(&mut self) {
+        let is_pending = matches!(self.check, CheckState::Pending { .. });
+        self.local.present = (self.reports.is_empty() || self.is_up()) && !is_pending;
+        self.local.failure = match &self.check {
+            CheckState::Done(Err(reason)) => Some(reason.message().to_owned()),
+            _ => None,
+        };
+        self.overrides.retain(|key, value| value.is_some() || self.configured.contains_key(key));
+        let kept = self.configured.iter().filter(|(key, _)| !self.overrides.contains_key(*key));
+        let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        self.local.attributes = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
     }
 
     fn is_up(&self) -> bool {
@@ -174,7 +283,7 @@ mod tests {
     #[test]
     fn the_connector_decides_whether_the_node_is_up() {
         let mut tracker = tracker_with_connector();
-        assert_eq!(tracker.absence(), Some(&"connector erlang has not attached to it yet".into()));
+        assert_eq!(tracker.absence(), Some("connector erlang has not attached to it yet".into()));
         assert_eq!(tracker.stop_reason(), StopReason::Restart);
         assert!(changes(&mut tracker, up("app@h", 3, false)));
         assert_eq!((shown(&tracker), tracker.absence()), ((Some("app@h"), 3, true), None));
@@ -183,7 +292,7 @@ mod tests {
         assert!(!changes(&mut tracker, LocalReport::Down("not registered".into())));
         assert_eq!(
             (shown(&tracker), tracker.absence()),
-            ((Some("app@h"), 3, false), Some(&"not registered".into()))
+            ((Some("app@h"), 3, false), Some("not registered".into()))
         );
     }
 
@@ -218,7 +327,7 @@ mod tests {
         assert!(!changes(&mut tracker, LocalReport::Down("gone".into())));
         assert!(tracker.local().present);
         tracker.on_report(B, LocalReport::Down("gone too".into()));
-        assert_eq!(tracker.absence(), Some(&"gone".into()));
+        assert_eq!(tracker.absence(), Some("gone".into()));
     }
 
     /// A node without a configured name becomes a member when its connector reports the name.

@@ -3,16 +3,19 @@
 //!
 //! ```text
 //! plugins ──► callbacks ──► mailbox ──► Controller ──► Membership ──► operations ──► connectors
-//! API, reload ──► Command ─────────────────┘               └──────► events ──► EventWriter
+//! API, reload ──► Command ─────────────────┤               └──────► events ──► EventWriter
+//! failure detector, check ─────────────────┘
 //! ```
 
 mod apply;
 mod callbacks;
+mod check;
 mod context;
 mod desired;
 mod diff;
 mod dry_run;
 mod event_log;
+mod failure_detector;
 mod file_watcher;
 mod instance;
 mod local_node;
@@ -23,7 +26,7 @@ mod spec;
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use cluster_client::Forgotten;
+use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
 use cluster_core::{
     Explanation, Health, Membership, NodeName, Now,
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
@@ -32,10 +35,19 @@ use cluster_sdk::{LocalNode, LocalReport, Operation, StopReason};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
+use self::{
+    check::Checker,
+    diff::{ActiveState, RestartRequired},
+    instance::{SupervisedInstance, health_for_exit},
+    mailbox::{Drained, InstanceEvent},
+    restart::{ExitReason, RestartDecision},
+    spec::{EventSource, InstanceId},
+};
 pub(crate) use self::{
     context::Context,
     desired::DesiredState,
     diff::RESTART_KEYS,
+    failure_detector::FailureDetector,
     file_watcher::FileWatcher,
     instance::STOP_MAX,
     local_node::{LocalNodeTracker, incarnation_at},
@@ -45,14 +57,8 @@ pub(crate) use self::{
 pub use self::{
     desired::StartError,
     diff::ConfigDiff,
+    local_node::UpdateError,
     reload::{ReloadError, Reloaded},
-};
-use self::{
-    diff::{ActiveState, RestartRequired},
-    instance::{SupervisedInstance, health_for_exit},
-    mailbox::{Drained, InstanceEvent},
-    restart::{ExitReason, RestartDecision},
-    spec::{EventSource, InstanceId},
 };
 use crate::{
     clock,
@@ -67,6 +73,7 @@ pub(crate) enum Command {
     Ping(oneshot::Sender<u64>),
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
+    UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
     /// Returns what a configuration would change.
     Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
     /// Applies a configuration.
@@ -83,6 +90,8 @@ pub(crate) struct Controller {
     random: fastrand::Rng,
     active: ActiveState,
     hooks: Hooks,
+    detector: Option<FailureDetector>,
+    checker: Option<Checker>,
     /// Instances that are stopping and are not restarted, each with the time when the controller stops waiting for it.
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
@@ -97,8 +106,16 @@ impl Controller {
         membership: Membership,
         events: EventWriter,
         ctx: Context,
+        mut detector: Option<FailureDetector>,
         random: fastrand::Rng,
     ) -> Self {
+        if let Some(detector) = &mut detector {
+            membership
+                .snapshot()
+                .members
+                .iter()
+                .for_each(|(name, member)| detector.set_member(name, Some(member)));
+        }
         let hooks = Hooks::new(events.directory());
         Self {
             membership,
@@ -108,6 +125,8 @@ impl Controller {
             random,
             active: ActiveState::default(),
             hooks,
+            detector,
+            checker: None,
             stopping: Vec::new(),
             published_local: LocalNode::default(),
             starts: 0,
@@ -131,12 +150,30 @@ impl Controller {
                 () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = until(due) => self.on_timeout(),
+                Some(observations) = async { Some(self.detector.as_mut()?.next().await) } => {
+                    for (name, observation) in observations {
+                        self.membership.handle_observation(&name, observation, clock::now());
+                    }
+                }
+                Some(result) = async { self.checker.as_mut()?.next().await } => {
+                    self.ctx.local_node.set_check(Some(result));
+                    self.publish_local_node(clock::now());
+                }
             }
         };
         let reason = match reason {
             StopReason::Leave => self.ctx.local_node.stop_reason(),
             StopReason::Restart => StopReason::Restart,
         };
+        // The detector does not run from here on. With its port closed, it does not appear to be frozen.
+        if let (Some(mut detector), Some(mut local)) =
+            (self.detector.take(), self.ctx.local_node.description())
+            && reason == StopReason::Leave
+        {
+            // Strategies that only list nodes have no leave message.
+            local.node = local.node.with_leaving();
+            detector.set_local(local);
+        }
         self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
         self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
         self.events.close().await;
@@ -147,6 +184,9 @@ impl Controller {
     /// instance starts.
     pub(crate) fn restore(&mut self, sources: &Sources, restored: &Sources) {
         let now = clock::now();
+        if self.detector.is_some() {
+            self.membership.restore_observations();
+        }
         self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
         for (topology, source) in restored {
             if sources.get(topology).is_some_and(|now| now != source) {
@@ -275,7 +315,7 @@ impl Controller {
     /// Updates the membership and the plugins if the local node has changed.
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
-        let presence = tracker.absence().map_or(Ok(()), |reason| Err(reason.clone()));
+        let presence = tracker.absence().map_or(Ok(()), Err);
         // A node that ended is shown as down before its description changes. A node that started is shown as up after
         // that. So the description always belongs to the state that is shown.
         if presence.is_err() {
@@ -294,6 +334,9 @@ impl Controller {
         }
         if presence.is_ok() {
             self.membership.set_presence(presence, now);
+        }
+        if let (Some(detector), Some(local)) = (&mut self.detector, tracker.description()) {
+            detector.set_local(local);
         }
     }
 
@@ -348,6 +391,9 @@ impl Controller {
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name));
             }
+            Command::UpdateNode(update, answer) => {
+                let _gone = answer.send(self.update_node(update));
+            }
             Command::Compare(desired, answer) => {
                 let possible = self.active.can_become(&desired.config);
                 let _gone = answer.send(possible.map(|()| self.active.diff(&desired)));
@@ -364,6 +410,18 @@ impl Controller {
         }
     }
 
+    fn update_node(&mut self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        self.ctx.local_node.update(update)?;
+        self.publish_local_node(clock::now());
+        let snapshot = self.membership.snapshot();
+        let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
+        let has_heartbeats = snapshot.topologies.values().any(|status| status.heartbeat_timeout_ms.is_some());
+        Ok(UpdatedNode {
+            member: Arc::clone(member.ok_or(UpdateError::NoNode)?),
+            announced: self.detector.is_some() || has_heartbeats,
+        })
+    }
+
     /// Removes a node from the topologies whose strategies do not report it any more.
     fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
         let now = clock::now();
@@ -376,8 +434,9 @@ impl Controller {
 
     /// Carries out the effects of the membership and publishes its events, until there are none left.
     pub(crate) fn flush_outputs(&mut self) {
-        self.ctx.local_node.set_solicited(self.membership.solicited());
-        if self.published_local.solicited != self.ctx.local_node.local().solicited {
+        let is_monitored = self.detector.is_some() && self.membership.is_monitored();
+        self.ctx.local_node.set_requests(self.membership.solicited(), is_monitored);
+        if self.published_local != *self.ctx.local_node.local() {
             self.publish_local_node(clock::now());
         }
         loop {
@@ -395,6 +454,9 @@ impl Controller {
         let snapshot = self.membership.snapshot();
         for event in &events {
             event_log::log_event(event, &snapshot);
+            if let (Some(detector), Some(name)) = (&mut self.detector, &event.node) {
+                detector.set_member(name, event.member.as_deref());
+            }
         }
         self.events.publish(events, snapshot);
     }

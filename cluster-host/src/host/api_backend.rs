@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_client::{Forgotten, Hook, Topology};
+use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::Registry;
 use cluster_sdk::ExportKind;
@@ -10,7 +10,7 @@ use cluster_sdk::ExportKind;
 use super::HostHandle;
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
-    controller::{ReloadError, Reloaded},
+    controller::{ReloadError, Reloaded, UpdateError},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
@@ -50,6 +50,10 @@ impl Backend for HostHandle {
 
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {
         Box::pin(self.forget(name))
+    }
+
+    fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
+        Box::pin(self.update_node(update))
     }
 
     fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)> {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_client::NodeUpdate;
 use cluster_core::{
     Epoch, EventLog, LogOptions, Member, Membership, Snapshot, membership::MembershipOptions,
 };
@@ -20,8 +21,8 @@ use crate::{
     clock,
     config::Config,
     controller::{
-        ConfigReloader, Context, Controller, DesiredState, LocalNodeTracker, Mailbox, STOP_MAX, StartError,
-        incarnation_at,
+        ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
+        STOP_MAX, StartError, incarnation_at,
     },
     net::Listener,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
@@ -61,6 +62,8 @@ pub struct HostBuilder {
     file: Option<PathBuf>,
     incarnation: Option<u64>,
     members: Vec<Member>,
+    update: NodeUpdate,
+    is_sidecar: bool,
     default_state_directory: Option<PathBuf>,
 }
 
@@ -74,6 +77,8 @@ impl HostBuilder {
             file: None,
             incarnation: None,
             members: Vec::new(),
+            update: NodeUpdate::default(),
+            is_sidecar: false,
             default_state_directory: None,
         }
     }
@@ -108,6 +113,20 @@ impl HostBuilder {
         self
     }
 
+    /// Sets changes of the local node from before a restart of the host. They apply before the node is announced.
+    #[must_use]
+    pub(crate) fn update(mut self, update: NodeUpdate) -> Self {
+        self.update = update;
+        self
+    }
+
+    /// Marks the application as independent of this process. If it passes its check, it stays a member when the host stops.
+    #[must_use]
+    pub(crate) fn sidecar(mut self) -> Self {
+        self.is_sidecar = true;
+        self
+    }
+
     /// Sets the directory of the saved state if the configuration has none. If the directory cannot be used, the host logs the
     /// reason and saves no state.
     #[must_use]
@@ -122,25 +141,48 @@ impl HostBuilder {
     /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if the state
     /// directory of the configuration cannot be used. Later failures of a strategy are the `reason` of its topology.
     pub fn start(self) -> Result<Host, StartError> {
-        let Self { config, mut registry, api, probes, file, incarnation, members, default_state_directory } =
-            self;
+        let Self {
+            config,
+            mut registry,
+            api,
+            probes,
+            file,
+            incarnation,
+            members,
+            update,
+            is_sidecar,
+            default_state_directory,
+        } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
         let counters = Arc::new(Counters::new(now.wall, &config.cluster));
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
-        let ctx = Context {
-            mailbox: Arc::new(Mailbox::default()),
-            status: Arc::new(HostStatus::default()),
-            local_node: LocalNodeTracker::new(
-                desired.config.local_node(incarnation.unwrap_or_else(|| incarnation_at(now.wall))),
-            ),
-            readiness: Arc::new(Readiness::default()),
-            meters: Arc::clone(&counters),
-        };
         let new_epoch = Epoch(random.u64(..));
         let state = open_state(&desired.config, default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();
         let saved = SavedState { state, snapshot: Snapshot { members, ..Snapshot::default() }, new_epoch };
+        let mut local_node = saved.local_node(&desired.config, incarnation, is_sidecar);
+        if update != NodeUpdate::default()
+            && let Err(error) = local_node.update(update)
+        {
+            warn!(err = %error, "earlier changes of the local node are ignored");
+        }
+        let ctx = Context {
+            mailbox: Arc::new(Mailbox::default()),
+            status: Arc::new(HostStatus::default()),
+            local_node,
+            readiness: Arc::new(Readiness::default()),
+            meters: Arc::clone(&counters),
+        };
+        let start_detector =
+            |config| FailureDetector::start(config, &desired.config.cluster, Arc::clone(&counters));
+        let detector = desired
+            .config
+            .failure_detector
+            .as_ref()
+            .map(start_detector)
+            .transpose()
+            .map_err(StartError::FailureDetector)?;
         let saved_sources = match &saved.state {
             Some(state) => Some(state.sources.clone()),
             None if saved.snapshot.members.is_empty() => None,
@@ -165,7 +207,7 @@ impl HostBuilder {
             api_counters: Arc::default(),
         };
 
-        let mut controller = Controller::new(membership, events, ctx, random);
+        let mut controller = Controller::new(membership, events, ctx, detector, random);
         let _all_topologies_are_new = controller.apply(&desired);
         if let Some(sources) = saved_sources {
             controller.restore(&desired.sources(), &sources);
@@ -216,8 +258,31 @@ fn open_state(
 }
 
 impl SavedState {
+    fn snapshot(&self) -> &Snapshot {
+        self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
+    }
+
+    /// Returns the local node at the start. An application that passed its check when the daemon ended keeps its incarnation,
+    /// so that the other nodes report no restart.
+    fn local_node(&self, config: &Config, incarnation: Option<u64>, is_sidecar: bool) -> LocalNodeTracker {
+        let checked = config.node.as_ref().filter(|node| node.check.is_some());
+        let running =
+            checked.and_then(|node| self.snapshot().members.get(&node.name)).filter(|member| member.is_up());
+        let incarnation = incarnation.or_else(|| running.filter(|_| is_sidecar)?.incarnation);
+        let mut tracker = LocalNodeTracker::new(
+            config.local_node(incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall))),
+        );
+        if is_sidecar {
+            tracker.set_sidecar();
+        }
+        if checked.is_some() {
+            tracker.await_check(running.is_some());
+        }
+        tracker
+    }
+
     fn membership_options(&self, seed: u64) -> MembershipOptions {
-        let snapshot = self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot);
+        let snapshot = self.snapshot();
         MembershipOptions {
             revision: snapshot.revision,
             members: snapshot.members.clone(),

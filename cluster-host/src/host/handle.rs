@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_client::{Forgotten, Hook, Topology};
+use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 #[cfg(test)]
 use cluster_core::{Epoch, LogOptions};
 use cluster_core::{Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName};
@@ -19,7 +19,8 @@ use crate::{
     clock,
     config::Config,
     controller::{
-        Command, ConfigDiff, ConfigReloader, DesiredState, FileWatcher, ReloadError, Reloaded, send_command,
+        Command, ConfigDiff, ConfigReloader, DesiredState, FileWatcher, ReloadError, Reloaded, UpdateError,
+        send_command,
     },
     state::StateHealthHandle,
     status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready},
@@ -184,6 +185,31 @@ impl HostHandle {
         let forgotten = self.request(|reply| Command::Forget(node, reply)).await.flatten();
         self.wait_published().await;
         forgotten
+    }
+
+    /// Drains the local node, or changes its attributes.
+    ///
+    /// ```
+    /// use cluster_host::{Config, Host, NodeUpdate, Registry};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = Config::from_json(serde_json::json!({ "node": { "name": "app@127.0.0.1" } }))?;
+    /// let host = Host::builder(config, Registry::new()).start()?;
+    /// let updated = host.handle().update_node(NodeUpdate::attributes([("role", Some("primary"))])).await?;
+    /// assert_eq!(updated.member.attributes.get("role"), Some("primary"));
+    /// host.handle().update_node(NodeUpdate::draining(true)).await?;
+    /// assert!(host.handle().ready().is_err());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`UpdateError`]. Nothing has changed then.
+    pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        let updated = self.request(|reply| Command::UpdateNode(update, reply)).await;
+        self.wait_published().await;
+        updated.unwrap_or(Err(UpdateError::Stopping))
     }
 
     /// Whether the controller responds.

@@ -27,12 +27,27 @@ pub(crate) const EVENT_KINDS: [EventKind; 7] = [
     EventKind::TopologyChanged,
 ];
 
+/// Labels of [`DatagramResult`], in its order.
+const DATAGRAM_RESULTS: [&str; 6] = ["sent", "unsent", "accepted", "unreadable", "duplicate", "clock_skew"];
+
+/// What became of a datagram of the failure detector.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum DatagramResult {
+    Sent,
+    Unsent,
+    Accepted,
+    Unreadable,
+    Duplicate,
+    ClockSkew,
+}
+
 /// The counters of one host.
 #[derive(Debug)]
 pub struct Counters {
     pub(crate) started: SystemTime,
     pub(crate) cluster: String,
     events: [AtomicU64; EVENT_KINDS.len()],
+    datagrams: [AtomicU64; DATAGRAM_RESULTS.len()],
     connected: AtomicU64,
     connect_failed: AtomicU64,
     reloads_applied: AtomicU64,
@@ -64,6 +79,7 @@ impl Counters {
             started,
             cluster: cluster.to_owned(),
             events: array::from_fn(|_| AtomicU64::new(0)),
+            datagrams: array::from_fn(|_| AtomicU64::new(0)),
             connected: AtomicU64::new(0),
             connect_failed: AtomicU64::new(0),
             reloads_applied: AtomicU64::new(0),
@@ -97,6 +113,17 @@ impl Counters {
         } else if restarts.len() < CONNECTORS_MAX {
             restarts.insert(name.to_owned(), 1);
         }
+    }
+
+    /// Counts a datagram of the failure detector.
+    pub(crate) fn datagram(&self, result: DatagramResult) {
+        if let Some(count) = self.datagrams.get(result as usize) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn datagrams(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        DATAGRAM_RESULTS.into_iter().zip(self.datagrams.iter().map(|count| count.load(Relaxed)))
     }
 
     /// Counts a reload that was applied or refused.

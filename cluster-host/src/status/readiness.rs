@@ -89,9 +89,7 @@ impl Readiness {
             |member: &Member| member.state == MemberState::Up && (state.reached || is_certain(member));
         let members_up = inputs.snapshot.members.values().filter(|member| counts(member)).count();
         let mut reasons = Vec::new();
-        if state.has_node && !inputs.is_node_up() {
-            reasons.push("the local node is not up yet".to_owned());
-        }
+        reasons.extend(inputs.node_problem().filter(|_| state.has_node).map(str::to_owned));
         if !(state.reached && state.config.once) {
             reasons.extend(state.config.missing(members_up, inputs));
         }
@@ -110,9 +108,15 @@ fn is_certain(member: &Member) -> bool {
 }
 
 impl ReadinessInputs<'_> {
-    fn is_node_up(&self) -> bool {
+    /// Returns why the local node is not up. Its own reason may contain names and addresses.
+    fn node_problem(&self) -> Option<&'static str> {
         let member = self.node.and_then(|name| self.snapshot.members.get(name));
-        member.is_some_and(|member| member.state == MemberState::Up)
+        match member.map(|member| member.state) {
+            Some(MemberState::Up) => None,
+            Some(MemberState::Leaving) => Some("the local node is draining"),
+            Some(MemberState::Down) => Some("the local node is down"),
+            Some(MemberState::Discovered) | None => Some("the local node is not up yet"),
+        }
     }
 }
 

@@ -12,7 +12,7 @@ mod tests;
 /// Writes an entry, unless a later start of the node has one. Arguments: key, entry, milliseconds.
 const ANNOUNCE: &str = "local is_valid, is_later = pcall(function() \
         local old = cjson.decode(redis.call('GET', ARGV[1])) \
-        return not old.leaving and old.incarnation > cjson.decode(ARGV[2]).incarnation end) \
+        return not old.left and old.incarnation > cjson.decode(ARGV[2]).incarnation end) \
     if not (is_valid and is_later) then redis.call('SET', ARGV[1], ARGV[2], 'PX', ARGV[3]) end \
     return {}";
 /// Returns each key with a prefix, followed by at most 64 KiB of its value. Argument: prefix.
@@ -68,7 +68,7 @@ impl Registry for NewcomerStrategy {
             let key = String::from_utf8_lossy(key);
             nodes.push(serde_json::from_slice(value).with_context(|| format!("key {key:?}")));
         }
-        if nodes.iter().flatten().all(Node::is_leaving) {
+        if nodes.iter().flatten().all(Node::has_left) {
             // Either no node runs, or no node can write.
             self.eval(PROBE, &[&prefix]).await?;
         }

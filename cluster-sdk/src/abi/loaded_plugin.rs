@@ -86,6 +86,9 @@ pub struct Export {
     /// Whether a connector reports the state of the local node.
     #[serde(default)]
     pub tracks_local_node: bool,
+    /// Whether a strategy sends the description of the local node to the other nodes.
+    #[serde(default)]
+    pub announces_local_node: bool,
     /// Whether [`InstanceArgs::diagnose`] is supported.
     #[serde(default)]
     pub diagnoses: bool,

@@ -291,7 +291,8 @@ pub struct PluginTable {
     /// Returns the same number.
     pub ping: unsafe extern "C" fn(value: u64) -> u64,
     /// Writes a JSON list of objects with `kind`, `name`, `description`, `schema` and `diagnoses`. Connectors
-    /// also have `connections_persist`, `uses_addresses` and `tracks_local_node`.
+    /// also have `connections_persist`, `uses_addresses` and `tracks_local_node`. Strategies may have
+    /// `announces_local_node`.
     pub describe: unsafe extern "C" fn(sink: Sink) -> Code,
     /// Writes the errors of a config, as a JSON list of objects with `path` and `message`. If the code is not
     /// [`Code::OK`], it writes an error message.

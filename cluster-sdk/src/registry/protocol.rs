@@ -85,7 +85,7 @@ struct Burst {
 enum Connection {
     /// Until the next attempt.
     Closed { retry_at: Instant },
-    /// Until a failure.
+    /// Connected. An operation that fails or exceeds its time-out closes the connection.
     Open { list_at: Instant, announce_at: Instant, listed_at: Option<Instant> },
 }
 
@@ -235,10 +235,10 @@ impl Protocol {
         let is_first = self.health == Health::Starting;
         self.health = match self.health {
             Health::Starting | Health::Outage if self.failures > 0 => Health::Outage,
-            Health::Outage => Health::Recovering { until: now + OPERATION_TIMEOUT + self.patience() },
+            Health::Outage => Health::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() },
             Health::Recovering { until } if now < until => self.health,
             Health::Working { .. } if self.report_at().is_some_and(|at| at <= now) => {
-                Health::Recovering { until: now + OPERATION_TIMEOUT + self.patience() }
+                Health::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
             }
             _ => Health::Working { listed_at: now },
         };
@@ -276,14 +276,14 @@ impl Protocol {
             }
             // Without an own entry there is no request. Nodes of libcluster have no incarnation, and do not answer.
             let can_answer = self.local.is_some() && node.incarnation().is_some();
-            if node.is_leaving() {
+            if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
             } else if !(can_answer && self.solicitations.is_unanswered(node.name().as_str())) {
                 living.push(node_of(&node));
             }
             self.peers.insert(node.name().clone(), (node, now));
         }
-        let kept = if is_working { self.patience() + REPORT_DELAY } else { LEFT_TTL };
+        let kept = if is_working { self.grace_period() + REPORT_DELAY } else { LEFT_TTL };
         self.peers.retain(|_, (_, at)| now < *at + kept);
         (living, left)
     }
@@ -292,8 +292,8 @@ impl Protocol {
     ///
     /// A node is reported until its entry expires. So if an entry is missing, its part of that time is already over.
     fn ttl(&self, now: Instant) -> Option<Duration> {
-        let has_missing = self.peers.values().any(|(node, at)| !node.is_leaving() && *at < now);
-        let ttl = if has_missing { self.patience() } else { self.entry_ttl() + self.patience() };
+        let has_missing = self.peers.values().any(|(node, at)| !node.has_left() && *at < now);
+        let ttl = if has_missing { self.grace_period() } else { self.entry_ttl() + self.grace_period() };
         matches!(self.health, Health::Working { .. }).then_some(ttl)
     }
 
@@ -342,7 +342,7 @@ impl Protocol {
     /// Returns when the next list is so late that nodes would soon be silent.
     pub(super) fn report_at(&self) -> Option<Instant> {
         let Health::Working { listed_at } = self.health else { return None };
-        Some(listed_at + self.patience().saturating_sub(REPORT_DELAY))
+        Some(listed_at + self.grace_period().saturating_sub(REPORT_DELAY))
     }
 
     /// Returns when an operation or a report is due.
@@ -361,7 +361,7 @@ impl Protocol {
 
     /// Returns the time for which a node may be missing from the lists: enough for an operation that hangs, and for
     /// the next attempt.
-    fn patience(&self) -> Duration {
+    fn grace_period(&self) -> Duration {
         OPERATION_TIMEOUT + self.interval * INTERVALS_MAX
     }
 
@@ -374,6 +374,6 @@ impl Protocol {
 /// Whether `entry` belongs to a later start of `node`, which has not left.
 fn has_priority(entry: &Node, node: &Node) -> bool {
     entry.name() == node.name()
-        && !entry.is_leaving()
+        && !entry.has_left()
         && entry.incarnation().zip(node.incarnation()).is_some_and(|(entry, node)| entry > node)
 }

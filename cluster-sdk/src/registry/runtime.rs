@@ -178,16 +178,14 @@ impl Session {
     }
 
     fn handle_local(&mut self) {
-        let LocalNode { cluster, name, incarnation, addresses, attributes, present, solicited } =
-            self.ctx.local();
-        self.cluster = cluster;
-        let node = name.filter(|_| present).map(|name| {
-            let node = Node::new(name).with_incarnation(incarnation);
-            let node = addresses.iter().fold(node, |node, address| node.address(address));
-            node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())))
-        });
+        let local = self.ctx.local();
+        let node = local
+            .description()
+            .filter(|_| local.present)
+            .map(|node| node.with_incarnation(local.incarnation));
+        self.cluster = local.cluster;
         self.protocol.handle_local(node, now());
-        self.protocol.handle_solicited(solicited, now());
+        self.protocol.handle_solicited(local.solicited, now());
     }
 
     fn handle_failure(&mut self, err: &anyhow::Error) {

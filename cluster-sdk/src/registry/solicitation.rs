@@ -63,7 +63,7 @@ impl Solicitations {
     pub(super) fn entry(&self, local: &Node) -> Node {
         let names = self.is_answered.keys().filter(|name| self.is_unanswered(name)).take(NAMES_MAX);
         let value = names.fold(self.count.to_string(), |value, name| value + "\n" + name);
-        let has_room = local.addresses().count() + local.attributes().count() + 2 < NODE_ENTRIES_MAX
+        let has_room = local.addresses().count() + local.attributes().count() + 4 < NODE_ENTRIES_MAX
             && local.entry_bytes().len() + value.len() < NODE_BYTES_MAX / 2;
         if self.count > 0 && has_room { local.clone().attribute(ATTRIBUTE, &value) } else { local.clone() }
     }
@@ -71,10 +71,5 @@ impl Solicitations {
 
 /// Returns the node of an entry, without the attribute.
 pub(super) fn node_of(entry: &Node) -> Node {
-    if entry.attributes().all(|(key, _)| key != ATTRIBUTE) {
-        return entry.clone();
-    }
-    let node = entry.addresses().fold(Node::new(entry.name().clone()), Node::address);
-    let node = node.with_attributes(entry.attributes().filter(|(key, _)| *key != ATTRIBUTE));
-    entry.incarnation().into_iter().fold(node, Node::with_incarnation)
+    entry.without_attribute(ATTRIBUTE)
 }

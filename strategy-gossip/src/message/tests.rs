@@ -69,9 +69,9 @@ fn a_message_with_an_invalid_known_key_is_rejected() {
         let lists = [(&*atom("nodes"), &*nodes), (&atom("heartbeats"), &binary(bytes))];
         is_read(&[&[page], &rest[..], &lists].concat())
     };
-    assert!(with_heartbeats(&[0; 12]));
-    assert!(!with_heartbeats(&[0; 11]));
-    assert!(!with_heartbeats(&[0; 24]), "two heartbeats of one node");
+    assert!(with_heartbeats(&[0; 14]));
+    assert!(!with_heartbeats(&[0; 13]));
+    assert!(!with_heartbeats(&[0; 28]), "two heartbeats of one node");
 }
 
 fn contents() -> impl Strategy<Value = Content<'static>> {
@@ -80,14 +80,24 @@ fn contents() -> impl Strategy<Value = Content<'static>> {
         Node::try_new(&name).unwrap().with_attributes(zone.iter().map(|zone| ("zone", &**zone)))
     });
     let duration = || any::<u32>().prop_map(|ms| Duration::from_millis(ms.into()));
-    let last = (any::<[u8; 4]>(), duration(), duration());
-    let last = last.prop_map(|(from, age, interval)| LastHeartbeat { from: from.into(), age, interval });
+    let last = (any::<[u8; 4]>(), any::<u16>(), duration(), duration());
+    let last = last.prop_map(|(from, port, age, interval)| LastHeartbeat {
+        from: from.into(),
+        port: NonZeroU16::new(port),
+        age,
+        interval,
+    });
     let names = || ("[a-z@]{0,9}", "[a-z@]{0,9}").prop_map(|(to, after)| (Cow::Owned(to), Cow::Owned(after)));
     let page = (names(), prop::collection::btree_map("[a-z]{1,9}@h", last, 0..9), any::<u32>());
     prop_oneof![
         Just(Content::Leave),
-        (node, duration(), any::<u32>()).prop_map(|(node, interval, members)| {
-            Content::Heartbeat(Heartbeat { node, interval: Some(interval), members })
+        (node, duration(), any::<u32>(), any::<u16>()).prop_map(|(node, interval, members, port)| {
+            Content::Heartbeat(Heartbeat {
+                node,
+                interval: Some(interval),
+                members,
+                port: NonZeroU16::new(port),
+            })
         }),
         names().prop_map(|(to, _)| Content::Solicit(to)),
         names().prop_map(|(to, after)| Content::Request(Request { to, after })),

@@ -104,7 +104,7 @@ fn recorded_datagrams_of_libcluster_are_read() {
 
 fn heartbeat(zone: &str) -> Message<'static> {
     let node = Node::try_new("a@10.0.0.2").unwrap().attribute("zone", zone);
-    let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0 });
+    let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None });
     Message {
         sender: "a@10.0.0.2".parse().unwrap(),
         cluster: Some("blue".into()),
@@ -199,7 +199,7 @@ fn libcluster_accepts_the_copy_of_a_heartbeat_and_daemons_ignore_it() {
         Message { content: Content::ForLibcluster, ..Message::of_libcluster("a@10.0.0.2".parse().unwrap()) };
     let datagram = protection.seal(&copy, 1_797_487_500_000);
     assert_eq!(Format::of(&datagram), Format::Authenticated);
-    AuthenticatedCipher::new("s").open(Header::Libcluster, &datagram, &mut buffer).unwrap();
+    AuthenticatedCipher::new("s").of(Header::Libcluster).open(&datagram, &mut buffer).unwrap();
     assert_eq!(buffer, [&1_797_487_500_000_u64.to_be_bytes(), &b"a@10.0.0.2"[..]].concat());
     assert!(reads(&protection, &datagram, &copy));
 }

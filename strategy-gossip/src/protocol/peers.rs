@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
     net::Ipv4Addr,
+    num::NonZeroU16,
     ops::Bound,
     time::{Duration, Instant},
 };
@@ -36,6 +37,8 @@ const EARLIER_IGNORED_FOR: Duration = Duration::from_secs(10);
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of members above which heartbeats become less frequent, so that each node receives the same number of them.
 const FREQUENT_MEMBERS_MAX: u32 = 100;
+/// The same number while the failure detector watches all members. Then a node receives two heartbeats per second.
+const MONITORED_MEMBERS_MAX: u32 = 5;
 /// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the time-out
 /// does not grow.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
@@ -95,6 +98,8 @@ struct Peer {
     record_hash: u64,
     /// Address of the machine.
     from: Ipv4Addr,
+    /// See [`Heartbeat::port`].
+    port: Option<NonZeroU16>,
     /// Maximum time until the next heartbeat.
     interval: Duration,
     received_at: Instant,
@@ -138,6 +143,16 @@ impl Peers {
         self.allow.host(name.host())
     }
 
+    /// Whether an address may receive heartbeats.
+    pub(super) fn is_allowed_address(&self, address: Ipv4Addr) -> bool {
+        self.allow.is_everything() || self.allow.host(&address.to_string())
+    }
+
+    /// Returns [`Heartbeat::port`] of a node.
+    pub(super) fn port(&self, name: &NodeName) -> Option<NonZeroU16> {
+        self.peers.get(name)?.port
+    }
+
     /// Handles a heartbeat.
     pub(super) fn handle_heartbeat(
         &mut self,
@@ -173,7 +188,7 @@ impl Peers {
                 peer.received_at = now;
                 peer.latest = latest;
                 if incarnation.is_some() || peer.incarnation.is_none() {
-                    peer.interval = interval;
+                    (peer.interval, peer.port) = (interval, heartbeat.port);
                 }
                 if !peer.is_pending {
                     peer.is_pending = true;
@@ -188,6 +203,7 @@ impl Peers {
             latest,
             record_hash,
             from,
+            port: heartbeat.port,
             interval,
             received_at: now,
             has_left: false,
@@ -196,18 +212,16 @@ impl Peers {
         update
     }
 
-    /// Handles a node in the member list of another daemon. It is a change only if the node is not known.
+    /// Handles a node in the member list of another daemon. Only a new name is added: a node that is silent here
+    /// must return with its own heartbeat, or a broken link would make it flap.
     pub(super) fn handle_listed(&mut self, now: Instant, node: &Node, heartbeat: LastHeartbeat) {
         let (name, incarnation) = (node.name(), node.incarnation());
         let Some(received_at) = now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name)) else {
             return;
         };
-        if let Some(peer) = self.peers.get(name) {
-            let is_known = !peer.has_left && (peer.received_at >= received_at || !self.is_silent(peer, now));
-            if is_known || peer.is_late(now, incarnation) {
-                return;
-            }
-        } else if self.make_room(now, name, heartbeat.from).is_err() {
+        if self.names.contains(&self.hasher.hash_one(name))
+            || self.make_room(now, name, heartbeat.from).is_err()
+        {
             return;
         }
         let latest = incarnation.map(|incarnation| Latest { incarnation, has_left: false, at: received_at });
@@ -217,6 +231,7 @@ impl Peers {
             latest,
             record_hash: 0,
             from: heartbeat.from,
+            port: heartbeat.port,
             interval: heartbeat.interval,
             received_at,
             has_left: false,
@@ -247,6 +262,7 @@ impl Peers {
             latest: incarnation.map(|incarnation| Latest { incarnation, has_left: true, at: now }),
             record_hash: 0,
             from,
+            port: None,
             interval: self.heartbeat_interval,
             received_at: now,
             has_left: true,
@@ -264,8 +280,9 @@ impl Peers {
     }
 
     /// Returns the maximum time until the next heartbeat of the local node. It grows with the cluster.
-    pub(super) fn interval(&self) -> Duration {
-        let factor = f64::from(self.members()) / f64::from(FREQUENT_MEMBERS_MAX);
+    pub(super) fn interval(&self, is_monitored: bool) -> Duration {
+        let frequent_max = if is_monitored { MONITORED_MEMBERS_MAX } else { FREQUENT_MEMBERS_MAX };
+        let factor = f64::from(self.members()) / f64::from(frequent_max);
         self.heartbeat_interval.mul_f64(factor.clamp(1.0, INTERVAL_FACTOR_MAX))
     }
 
@@ -322,7 +339,10 @@ impl Peers {
                 break;
             }
             let age = now.saturating_duration_since(peer.received_at);
-            nodes.push((node, LastHeartbeat { from: peer.from, age, interval: peer.interval }));
+            nodes.push((
+                node,
+                LastHeartbeat { from: peer.from, port: peer.port, age, interval: peer.interval },
+            ));
             alive.next();
         }
         (nodes, u32::try_from(alive.count()).unwrap_or(u32::MAX))
@@ -449,7 +469,7 @@ impl Peer {
 
 /// Returns the node to report: with the incarnation of the message, and only with addresses that `allow` accepts.
 fn reported(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
-    let is_clean = !node.is_leaving()
+    let is_clean = !node.has_left()
         && node.incarnation().is_none()
         && (allow.is_everything() || node.addresses().all(|address| allow.address(address)));
     if is_clean {
@@ -459,7 +479,8 @@ fn reported(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
     for address in node.addresses().filter(|address| allow.address(address)) {
         clean = clean.address(address);
     }
-    with_incarnation(clean.with_attributes(node.attributes()), incarnation)
+    clean = node.failure().into_iter().fold(clean.with_attributes(node.attributes()), Node::with_failure);
+    with_incarnation(if node.is_leaving() { clean.with_leaving() } else { clean }, incarnation)
 }
 
 fn with_incarnation(node: Node, incarnation: Option<u64>) -> Node {

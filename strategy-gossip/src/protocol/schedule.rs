@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// Minimum time between two requested heartbeats.
 const REQUESTED_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Number of regular heartbeats that never become rare, because a node may have missed the first ones.
+const INITIAL_HEARTBEATS: u32 = 4;
+
 /// Schedule of the heartbeats of the local node.
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -18,12 +21,19 @@ pub(super) struct Schedule {
     requested_at: Option<Instant>,
     /// Time before which no requested heartbeat is sent.
     requested_from: Instant,
+    /// Number of regular heartbeats so far.
+    regular_count: u32,
 }
 
 impl Schedule {
     /// Creates a schedule whose first heartbeat is due now.
     pub(super) fn new(now: Instant) -> Self {
-        Self { regular_at: now, requested_at: None, requested_from: now }
+        Self { regular_at: now, requested_at: None, requested_from: now, regular_count: 0 }
+    }
+
+    /// Whether the first heartbeats of the node have been sent.
+    pub(super) fn is_settled(&self) -> bool {
+        self.regular_count >= INITIAL_HEARTBEATS
     }
 
     /// Requests a heartbeat at a time.
@@ -44,12 +54,18 @@ impl Schedule {
         interval: Duration,
         random: &mut fastrand::Rng,
     ) -> bool {
+        let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
+        let mut next = || now + Duration::from_millis(random.u64(1..=interval_ms));
+        if self.regular_at.saturating_duration_since(now) > interval {
+            // The interval has become shorter.
+            self.regular_at = next();
+        }
         if now < self.poll_timeout() {
             return false;
         }
         if now >= self.regular_at {
-            let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
-            self.regular_at = now + Duration::from_millis(random.u64(1..=interval_ms));
+            self.regular_at = next();
+            self.regular_count = self.regular_count.saturating_add(1);
         } else {
             self.requested_from = now + REQUESTED_INTERVAL;
         }

@@ -1,4 +1,4 @@
-use cluster_sdk::Node;
+use cluster_sdk::{Node, datagram::timestamp};
 use expect_test::expect;
 
 use super::*;
@@ -36,7 +36,12 @@ fn message(name: &str, cluster: &str, incarnation: u64, content: Content<'static
 
 fn alive(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
     let node = Node::try_new(name).unwrap();
-    message(name, cluster, incarnation, Content::Heartbeat(Heartbeat { node, interval: None, members: 0 }))
+    message(
+        name,
+        cluster,
+        incarnation,
+        Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None }),
+    )
 }
 
 fn leave(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
@@ -176,7 +181,7 @@ fn invalid_datagrams_change_nothing() {
     let mut random = fastrand::Rng::with_seed(1);
     for kind in ["plain", "encrypted", "authenticated"] {
         let (mut protocol, start) = (protocol(Some("10.0.0.0/8"), kind), now());
-        let (wall, protection) = (millis(start.wall), protection(kind));
+        let (wall, protection) = (timestamp(start.wall), protection(kind));
         let known = |timestamp| protection.seal(&alive("a@10.0.0.2", "blue", 5), timestamp);
         assert_eq!(protocol.handle_datagram(start, HOST, &known(wall)), Received::Accepted);
         protocol.poll_transmit(Now { instant: start.instant + ANSWER_DELAY_MAX, ..start });

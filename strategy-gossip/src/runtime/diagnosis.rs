@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{Check, LocalNode};
+use cluster_sdk::{Check, LocalNode, datagram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{now, secrets::Secrets, socket::OpenSocket};
@@ -16,7 +16,6 @@ use crate::{
     message::Content,
     probe::{is_probe, new_probe},
     protection::{DATAGRAM_BYTES_MAX, Format, Protection},
-    protocol::millis,
 };
 
 /// Shortest and longest time to listen.
@@ -165,7 +164,7 @@ impl Observer<'_> {
         }
         let name = message.sender.to_string();
         let cluster = message.cluster.filter(|cluster| *cluster != self.local.cluster);
-        let skew = opened.timestamp.map(|timestamp| timestamp.abs_diff(millis(now().wall)));
+        let skew = opened.timestamp.map(|timestamp| timestamp.abs_diff(datagram::timestamp(now().wall)));
         let skew = skew.map(Duration::from_millis).filter(|skew| *skew > self.config.max_clock_skew.get());
         if let Some(cluster) = cluster {
             insert(&mut observation.clusters, cluster.into_owned(), from);
@@ -335,7 +334,7 @@ fn check_clocks(observation: &Observation) -> Option<Check> {
     let starts = observation.nodes.iter().filter_map(|(name, start)| Some((name, (*start)?)));
     let times: Vec<_> = starts.filter(|(_, start)| TIMES.contains(start)).collect();
     let (name, latest) = times.iter().max_by_key(|(_, start)| *start)?;
-    let ahead = Duration::from_millis(latest.saturating_sub(millis(now().wall)));
+    let ahead = Duration::from_millis(latest.saturating_sub(datagram::timestamp(now().wall)));
     if ahead > AHEAD_MAX {
         let message = format!(
             "{name} started {} s in the future: its clock is ahead, or this one is behind",

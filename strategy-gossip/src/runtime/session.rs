@@ -140,6 +140,7 @@ impl Session {
         }
         let datagrams = self.protocol.poll_transmit(now);
         if !datagrams.is_empty() {
+            self.transport.set_learned(self.protocol.destinations(at));
             let sent = self.transport.send(at, datagrams, &mut self.health);
             self.count_sent(sent);
         }
@@ -202,7 +203,7 @@ impl Session {
     fn handle_silence(&mut self, now: Instant) {
         let if_addr = self.config.if_addr;
         let help = if if_addr.is_unspecified() {
-            "set multicast_if, or list the nodes in unicast: multicast may be blocked".to_owned()
+            "set multicast_if, or list a seed in unicast: multicast may be blocked".to_owned()
         } else {
             format!(
                 "set multicast_if instead of if_addr: a socket bound to {if_addr} receives no multicast on Linux"
@@ -290,7 +291,7 @@ impl Session {
             }
             _ => return,
         };
-        self.health.set_until(problem, reason, now + PROBLEM_SHOWN_FOR);
+        self.health.set_until(problem, reason, now + PROBLEM_SHOWN_FOR.max(self.protocol.interval()));
     }
 
     /// Handles a socket that cannot receive any more.
@@ -312,6 +313,7 @@ impl Session {
         if !self.ctx.local().present {
             return;
         }
+        self.transport.set_learned(self.protocol.destinations(now().instant));
         for copy in 0..LEAVE_COPIES {
             if copy > 0 {
                 sleep(LEAVE_INTERVAL).await;

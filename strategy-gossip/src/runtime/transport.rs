@@ -35,6 +35,7 @@ pub(super) struct Transport {
     /// Addresses of each entry of `unicast`.
     resolved: Vec<Vec<SocketAddrV4>>,
     unicast: BTreeSet<SocketAddrV4>,
+    learned: Vec<SocketAddrV4>,
     /// Datagrams for which the kernel had no room yet.
     unsent: VecDeque<(Arc<[u8]>, SocketAddrV4)>,
     random: fastrand::Rng,
@@ -59,6 +60,7 @@ impl Transport {
             groups: config.multicast_addr.iter().map(group).collect(),
             resolved: vec![Vec::new(); config.unicast.len()],
             unicast: BTreeSet::new(),
+            learned: Vec::new(),
             unsent: VecDeque::new(),
             random: fastrand::Rng::new(),
         }
@@ -121,6 +123,12 @@ impl Transport {
         std::mem::replace(&mut self.unicast, unicast) != self.unicast
     }
 
+    /// Sets the addresses that the protocol has learned.
+    pub(super) fn set_learned(&mut self, addresses: Vec<SocketAddrV4>) {
+        self.learned = addresses;
+        self.learned.retain(|address| !self.unicast.contains(address));
+    }
+
     /// Sends each datagram to all destinations.
     pub(super) fn send(&mut self, now: Instant, datagrams: Vec<Vec<u8>>, health: &mut Health) -> Sent {
         let Some(socket) = &self.socket else { return Sent::default() };
@@ -128,12 +136,13 @@ impl Transport {
         let groups = self.groups.iter().filter(|_| socket.group_error.is_none());
         for datagram in datagrams {
             let datagram: Arc<[u8]> = datagram.into();
-            let destinations = groups.clone().chain(&self.unicast);
+            let destinations = groups.clone().chain(&self.unicast).chain(&self.learned);
             self.unsent.extend(destinations.map(|to| (Arc::clone(&datagram), *to)));
         }
         let excess = self.unsent.len().saturating_sub(UNSENT_MAX);
         self.unsent.drain(..excess);
-        Sent { dropped: u64::try_from(excess).unwrap_or(u64::MAX), ..self.send_unsent(now, health) }
+        let count = self.send_unsent(now, health);
+        Sent { dropped: count.dropped + excess as u64, ..count }
     }
 
     /// Sends datagrams as long as the kernel has room for them.
@@ -146,7 +155,9 @@ impl Transport {
                 Ok(true) => count.sent += 1,
                 Ok(false) => return count,
                 Err(err) if self.groups.contains(to) => group_error = Some(err),
-                Err(err) => unicast_error = unicast_error.or(Some(err)),
+                Err(err) if self.unicast.contains(to) => unicast_error = unicast_error.or(Some(err)),
+                // The machine at a learned address may no longer exist.
+                Err(_) => count.dropped += 1,
             }
             self.unsent.pop_front();
         }

@@ -33,6 +33,7 @@ fn decoder() -> fn(&[u8]) {
         "elf" => cluster_plugin::fuzz::elf,
         "epmd" => strategy_epmd::fuzz::epmd,
         "erlang_term" => strategy_epmd::fuzz::erlang_term,
+        "failure_detector" => cluster_detector::fuzz::failure_detector,
         "gossip" => strategy_gossip::fuzz::gossip,
         "handshake" => strategy_epmd::fuzz::handshake,
         "kubernetes" => strategy_k8s::fuzz::kubernetes,

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -13,9 +13,11 @@ use cluster_core::{
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
 
+use cluster_detector::{NodeId, PortState};
+
 use crate::{
     clock::Clock,
-    daemon::{Daemon, Loss},
+    daemon::{DETECTOR_PORT, Daemon, Loss, Probe},
     options::Options,
     source::{POLL_INTERVAL, Source},
 };
@@ -83,9 +85,17 @@ struct Planned {
 #[derive(Debug)]
 enum Input {
     Datagram(Datagram),
+    /// A datagram of the failure detector, and the result of one of its connections.
+    Probe(Datagram),
+    Port(NodeId, PortState),
     Timeout,
-    Connected { operation: OperationId, other: usize },
-    ConnectionChanged { other: usize },
+    Connected {
+        operation: OperationId,
+        other: usize,
+    },
+    ConnectionChanged {
+        other: usize,
+    },
     Poll,
     Answer(Option<Vec<Node>>),
 }
@@ -226,7 +236,7 @@ impl Cluster {
     /// Continues a machine that was asleep. Its monotonic clock stood still, and no datagram waits.
     pub fn resume_machine(&mut self, host: usize) {
         if let Some((paused_at, inputs)) = &mut self.hosts[host].frozen {
-            inputs.retain(|input| !matches!(input, Input::Datagram(_)));
+            inputs.retain(|input| !matches!(input, Input::Datagram(_) | Input::Probe(_)));
             let paused_at = *paused_at;
             self.hosts[host].clock.resume(paused_at, self.now);
         }
@@ -298,12 +308,41 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|host| self.deliver(host, &datagram));
     }
 
-    /// Sends a datagram of a host to all hosts that the network reaches. It returns to the sender too.
+    /// Sends a packet of the failure detector. Machines run even if their daemons do not.
+    fn send_probe(&mut self, host: usize, probe: Probe) {
+        let (Probe::Datagram(to, _) | Probe::Connect(to, _)) = probe;
+        let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
+        let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
+        if to.port() != DETECTOR_PORT || self.random.f64() < self.loss {
+            return;
+        }
+        let (from, delay) = (self.hosts[host].address, self.delay());
+        match probe {
+            Probe::Datagram(_, content) => {
+                self.plan(delay, other, Input::Probe(Datagram { from, content: content.into() }))
+            }
+            Probe::Connect(..) if self.blocked.contains(&(other, host)) => {}
+            Probe::Connect(_, id) => {
+                let port = if self.runs(other) { PortState::Open } else { PortState::Closed };
+                self.plan(delay * 2, host, Input::Port(id, port));
+            }
+        }
+    }
+
+    /// Sends a datagram of a host to all hosts that the network reaches. It returns to the sender too. If there are seeds,
+    /// the network has no multicast, and the first host is the seed.
     fn broadcast(&mut self, host: usize, content: &Arc<[u8]>) {
         self.hosts[host].sent += 1;
         let datagram = Datagram { from: self.hosts[host].address, content: Arc::clone(content) };
+        let machine = &mut self.hosts[host];
+        let now = machine.clock.at(self.now).instant;
+        let learned =
+            machine.daemon.as_mut().map(|daemon| daemon.protocol.destinations(now)).unwrap_or_default();
         for other in 0..self.hosts.len() {
-            if !self.blocked.contains(&(host, other)) {
+            let is_destination = self.options.config.unicast.is_empty()
+                || other == 0
+                || learned.iter().any(|to| *to.ip() == self.hosts[other].address);
+            if is_destination && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
                 if self.random.f64() < self.duplication {
                     self.deliver(other, &datagram);
@@ -384,7 +423,7 @@ impl Cluster {
         let (now, true_time) = (machine.clock.at(self.now), self.now);
         let Some(daemon) = machine.daemon.as_mut().filter(|_| machine.start == start) else { return };
         if let Some((_, inputs)) = &mut machine.frozen {
-            if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_)) {
+            if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(_)) {
                 inputs.push(input);
             }
             return;
@@ -394,7 +433,19 @@ impl Cluster {
                 machine.received += 1;
                 daemon.protocol.handle_datagram(now, datagram.from, &datagram.content);
             }
+            Input::Probe(Datagram { from, content }) => {
+                machine.received += 1;
+                if let Some((detector, codec)) = &mut daemon.detector
+                    && let Ok((from, message)) = codec.open(from.into(), &content, now.wall)
+                {
+                    detector.handle_message(from, message, now.instant);
+                }
+            }
+            Input::Port(id, port) => {
+                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_port(id, port))
+            }
             Input::Timeout => {
+                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_timeout(now.instant));
                 daemon.due.take_if(|due| *due <= true_time);
                 daemon.membership.handle_timeout(now);
             }
@@ -424,21 +475,24 @@ impl Cluster {
     fn follow(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
         let Some(daemon) = &mut machine.daemon else { return };
-        let (datagrams, effects, events) = daemon.follow(machine.clock.at(self.now));
+        let now = machine.clock.at(self.now);
+        let probes = daemon.follow_detector(now);
+        let (datagrams, effects, events) = daemon.follow(now);
+        let has_work = !effects.is_empty() || !events.is_empty();
+        probes.into_iter().for_each(|probe| self.send_probe(host, probe));
         for datagram in datagrams {
             self.broadcast(host, &datagram.into());
         }
         for event in events {
             self.note(host, event);
         }
-        let has_effects = !effects.is_empty();
         effects.into_iter().for_each(|effect| self.connect(host, effect));
-        if has_effects {
+        if has_work {
             return self.follow(host);
         }
         let machine = &mut self.hosts[host];
         let Some(daemon) = &mut machine.daemon else { return };
-        let due = daemon.protocol.poll_timeout().into_iter().chain(daemon.membership.poll_timeout()).min();
+        let due = daemon.poll_timeout();
         let Some(due) = due.map(|due| machine.clock.true_time(due).max(self.now)) else { return };
         if daemon.due.is_none_or(|planned| due < planned) {
             daemon.due = Some(due);

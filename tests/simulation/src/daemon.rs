@@ -2,17 +2,19 @@
 
 use std::{
     collections::BTreeSet,
-    time::{Duration, UNIX_EPOCH},
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use cluster_core::{
-    Backoff, Event, EventKind, Health, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
+    Backoff, Event, EventKind, Health, Member, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
     TopologyName, View,
     membership::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, PrunePolicy,
         TopologySpec,
     },
 };
+use cluster_detector::{Codec, Description, Detector, NodeId, Output};
 use cluster_sdk::LocalNode;
 use strategy_gossip::protocol::Protocol;
 
@@ -22,6 +24,7 @@ use crate::{
 };
 
 const TCP: ConnectorId = ConnectorId(1);
+pub(crate) const DETECTOR_PORT: u16 = 7950;
 const MEMBERS_MAX: usize = 20_000;
 
 /// A daemon from its start to its end.
@@ -29,6 +32,7 @@ const MEMBERS_MAX: usize = 20_000;
 pub(crate) struct Daemon {
     pub(crate) protocol: Protocol,
     pub(crate) membership: Membership,
+    pub(crate) detector: Option<(Detector, Codec)>,
     local: LocalNode,
     pub(crate) rules: Rules,
     /// Hosts with a connection.
@@ -36,6 +40,13 @@ pub(crate) struct Daemon {
     pub(crate) cancelled: BTreeSet<OperationId>,
     /// True time of the next planned call of [`Membership::handle_timeout`].
     pub(crate) due: Option<Duration>,
+}
+
+/// Packet of the failure detector.
+#[derive(Debug)]
+pub(crate) enum Probe {
+    Datagram(SocketAddr, Vec<u8>),
+    Connect(SocketAddr, NodeId),
 }
 
 /// Event that tests look at.
@@ -76,6 +87,7 @@ impl Daemon {
         let mut daemon = Self {
             protocol: Protocol::new(&options.config, seed, now),
             membership: Membership::new(membership, now),
+            detector: node(&local).filter(|_| options.detects).map(|node| detector(node, &saved, seed, now)),
             local,
             rules: Rules::new(saved, options.config.heartbeat_timeout.get(), now.instant),
             connections: BTreeSet::new(),
@@ -100,6 +112,9 @@ impl Daemon {
             daemon
                 .membership
                 .add_topology(TopologySpec { name, connector, prune, members_max: MEMBERS_MAX }, now);
+        }
+        if options.detects {
+            daemon.membership.restore_observations();
         }
         daemon.membership.restore([], false, now);
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
@@ -143,7 +158,10 @@ impl Daemon {
         self.local.addresses = vec![address];
         self.protocol.set_local(self.local.clone(), now.instant);
         if let Some(node) = node(&self.local) {
-            self.membership.set_local(node, now);
+            self.membership.set_local(node.clone(), now);
+            if let Some((detector, _)) = &mut self.detector {
+                detector.set_local(Description { node, outlives_daemon: false }, now.instant);
+            }
         }
     }
 
@@ -168,20 +186,69 @@ impl Daemon {
             self.report(GOSSIP, Report::Apply(changes), now);
         }
         let solicited = self.membership.solicited();
-        if self.local.solicited != solicited {
-            self.local.solicited = solicited;
+        let monitored = self.detector.is_some() && self.membership.is_monitored();
+        if self.local.solicited != solicited || self.local.monitored != monitored {
+            (self.local.solicited, self.local.monitored) = (solicited, monitored);
             self.protocol.set_local(self.local.clone(), now.instant);
         }
         let datagrams = self.protocol.poll_transmit(now);
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
+        if let Some((detector, _)) = &mut self.detector {
+            for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
+                match &event.member {
+                    Some(member) => detector.set_member(name, &hosts(member), now.instant),
+                    None => detector.remove_member(name, now.instant),
+                }
+            }
+        }
         (datagrams, self.membership.take_effects(), events)
+    }
+
+    /// Passes the results of the failure detector to the membership. Returns its packets.
+    pub(crate) fn follow_detector(&mut self, now: Now) -> Vec<Probe> {
+        let mut probes = Vec::new();
+        while let Some((detector, codec)) = &mut self.detector
+            && let Some(output) = detector.poll_output()
+        {
+            match output {
+                Output::Send(destinations, message) => {
+                    let datagram = codec.seal(&message, now.wall).unwrap_or_default();
+                    probes.extend(destinations.into_iter().map(|to| Probe::Datagram(to, datagram.clone())));
+                }
+                Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
+                Output::Observed(name, observation) => {
+                    self.rules.handle_observation(&name, observation.liveness);
+                    self.membership.handle_observation(&name, observation, now);
+                }
+            }
+        }
+        probes
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let detector = self.detector.as_ref().map(|(detector, _)| detector.poll_timeout());
+        [self.protocol.poll_timeout(), self.membership.poll_timeout(), detector].into_iter().flatten().min()
     }
 
     /// Checks that the events lead to the members.
     pub(crate) fn check_events(&self) {
         self.rules.check_members(&self.membership.snapshot());
     }
+}
+
+fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Codec) {
+    let options =
+        cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
+    let mut detector = Detector::new(options, Description { node, outlives_daemon: false }, now.instant);
+    saved.members.iter().for_each(|(name, member)| detector.set_member(name, &hosts(member), now.instant));
+    let mut codec = Codec::new(DETECTOR_PORT, now.wall);
+    codec.set_secrets("shop", &["secret"]);
+    (detector, codec)
+}
+
+fn hosts(member: &Member) -> Vec<IpAddr> {
+    member.addresses.iter().filter_map(|address| address.parse().ok()).collect()
 }
 
 fn node(local: &LocalNode) -> Option<Node> {

@@ -1,4 +1,4 @@
-//! A cluster in one process: many daemons with the real membership and the real gossip protocol.
+//! A cluster in one process: many daemons with the real membership, gossip protocol and failure detector.
 //!
 //! Time is virtual, and everything random follows from one seed. The network loses, delays and reorders datagrams. Clocks
 //! are wrong, and machines crash, stop, sleep and move. Only sockets, processes and the connector are replaced.
@@ -13,8 +13,15 @@
 mod clock;
 mod cluster;
 mod daemon;
+mod detectors;
 mod options;
 mod rules;
 mod source;
 
-pub use self::{cluster::Cluster, daemon::Loss, options::Options, source::Source};
+pub use self::{
+    cluster::Cluster,
+    daemon::Loss,
+    detectors::{Detectors, Finding, Machine},
+    options::Options,
+    source::Source,
+};

@@ -4,6 +4,7 @@ use strategy_gossip::{Config, protocol::Protection};
 
 /// Options of all daemons.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "tests use all combinations")]
 pub struct Options {
     /// Options of the strategy.
     pub config: Config,
@@ -15,6 +16,8 @@ pub struct Options {
     pub connects: bool,
     /// Whether a second topology polls a [`Source`](crate::Source).
     pub polls: bool,
+    /// Whether the daemons have a failure detector.
+    pub detects: bool,
 }
 
 impl Options {

@@ -5,7 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Changes, ConnectionState, Event, EventKind, Member, Node, NodeList, NodeName, Snapshot};
+use cluster_core::{
+    Changes, ConnectionState, Event, EventKind, Liveness, Member, Node, NodeList, NodeName, Snapshot,
+};
 
 /// Name of the topology that uses gossip.
 pub(crate) const GOSSIP: &str = "lan";
@@ -20,6 +22,8 @@ pub(crate) struct Rules {
     /// Time of the last heartbeat of each node.
     heartbeats: BTreeMap<NodeName, Instant>,
     missing: BTreeMap<NodeName, Missing>,
+    /// Last result of the failure detector for each member.
+    liveness: BTreeMap<NodeName, Liveness>,
     started_at: Instant,
     /// Time since which the daemon has not been frozen.
     resumed_at: Instant,
@@ -50,6 +54,7 @@ impl Rules {
             heartbeat_timeout,
             heartbeats: BTreeMap::new(),
             missing: BTreeMap::new(),
+            liveness: BTreeMap::new(),
             started_at: now,
             resumed_at: now,
             step: Step::default(),
@@ -77,6 +82,10 @@ impl Rules {
             }
         }
         self.step.reported.extend(listed.into_iter().map(|name| (LIST, name.clone())));
+    }
+
+    pub(crate) fn handle_observation(&mut self, name: &NodeName, liveness: Liveness) {
+        self.liveness.insert(name.clone(), liveness);
     }
 
     pub(crate) fn handle_connector(&mut self) {
@@ -134,8 +143,16 @@ impl Rules {
         let silence = now - self.heartbeats.get(name).copied().unwrap_or(self.started_at);
         if let Some(after) = after.filter(|member| !member.is_self) {
             assert!(!after.topologies.is_empty(), "rule 6: no topology reports {name}");
-            if connection(after) != ConnectionState::None {
-                assert_eq!(after.is_up(), connection(after) == ConnectionState::Up, "rule 4: {after:?}");
+            let liveness = self.liveness.get(name).copied();
+            if liveness.is_some_and(Liveness::is_dead) && !after.is_up() {
+                assert!(after.reason.is_some(), "rule 9: {after:?}");
+            } else if connection(after) != ConnectionState::None {
+                // A verdict from before the restart of the daemon holds until the node answers.
+                let is_restored = liveness != Some(Liveness::Alive) && !before.is_up() && !after.is_up();
+                assert!(
+                    is_restored || after.is_up() == (connection(after) == ConnectionState::Up),
+                    "rule 4: {after:?}"
+                );
             } else if before.is_up()
                 && !after.is_up()
                 && is_in(LIST, Some(before)) == is_in(LIST, Some(after))

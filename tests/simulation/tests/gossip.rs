@@ -302,6 +302,77 @@ fn the_network_is_split_for_two_hours() {
     cluster.run_until(seconds(10), Cluster::agrees);
 }
 
+fn seeded(detects: bool) -> Options {
+    let config = Config { unicast: vec!["10.0.0.1".parse().unwrap()], ..Config::default() };
+    Options { config, detects, ..authenticated("s") }
+}
+
+#[test]
+fn nodes_join_from_one_seed_and_stay_together_after_its_end() {
+    for detects in [false, true] {
+        let mut cluster = Cluster::new(1, 12, seeded(detects));
+        cluster.run_until(seconds(1), Cluster::agrees);
+        let new = cluster.add("new@h");
+        cluster.start(new);
+        cluster.run_until(seconds(1), Cluster::agrees);
+        cluster.crash(0);
+        cluster.run_for(seconds(100));
+        assert!(cluster.losses.iter().all(|loss| loss.node.as_str() == "n0@h"), "{:?}", cluster.losses);
+        // The other nodes still send to the address of a node that restarts, and across a partition.
+        cluster.crash(3);
+        cluster.start(3);
+        cluster.run_until(seconds(10), Cluster::agrees);
+        cluster.split(6);
+        cluster.run_for(seconds(100));
+        cluster.heal();
+        cluster.run_until(seconds(10), Cluster::agrees);
+    }
+}
+
+#[test]
+fn one_link_is_broken() {
+    for (detects, expected) in [(false, 2), (true, 0)] {
+        let mut cluster = Cluster::new(1, 6, Options { detects, ..authenticated("s") });
+        cluster.run_until(seconds(1), Cluster::agrees);
+        cluster.block(3, 4);
+        cluster.block(4, 3);
+        cluster.run_for(seconds(100));
+        assert_eq!(cluster.losses.len(), expected, "{:?}", cluster.losses);
+    }
+}
+
+#[test]
+fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
+    let mut cluster = Cluster::new(1, 20, Options { detects: true, ..Options::default() });
+    let heartbeats_per_minute = |cluster: &mut Cluster| {
+        let before = cluster.sent();
+        cluster.run_for(seconds(60));
+        (cluster.sent() - before) / 2
+    };
+    cluster.run_for(seconds(30));
+    assert!((80..160).contains(&heartbeats_per_minute(&mut cluster)), "two per second");
+    // A node with libcluster does not answer, so it is down after the usual time-out.
+    for _ in 0..5 {
+        invent(&mut cluster, Ipv4Addr::new(10, 9, 9, 9), "libcluster@h");
+        cluster.run_for(seconds(2));
+    }
+    assert_eq!(cluster.members(0).topologies["lan"].heartbeat_timeout_ms, Some(30_000));
+    cluster.run_until(seconds(32), |cluster| cluster.losses.len() == 20);
+    assert!(cluster.losses.iter().all(|loss| loss.node.as_str() == "libcluster@h"));
+}
+
+#[test]
+fn a_partition_heals_within_a_second_with_the_failure_detector() {
+    for connects in [false, true] {
+        let mut cluster = Cluster::new(1, 10, Options { detects: true, connects, ..authenticated("s") });
+        cluster.run_for(seconds(30));
+        cluster.split(5);
+        cluster.run_for(seconds(100));
+        cluster.heal();
+        cluster.run_until(seconds(1), Cluster::agrees);
+    }
+}
+
 /// An attacker records authenticated datagrams, and sends them again later, changed and in another order.
 #[test]
 fn recorded_datagrams_change_nothing() {

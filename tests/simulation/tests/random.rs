@@ -25,6 +25,7 @@ struct Script {
     is_authenticated: bool,
     connects: bool,
     polls: bool,
+    detects: bool,
     /// Faults with their times in milliseconds.
     faults: Vec<(u64, Fault)>,
 }
@@ -56,7 +57,7 @@ enum MachineFault {
 
 #[test]
 fn the_rules_hold_in_a_few_clusters() {
-    simulate(12, 5, 2);
+    simulate(16, 5, 2);
 }
 
 #[test]
@@ -115,21 +116,21 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
         10 => (0..nodes, machine).prop_map(|(host, fault)| Fault::Machine(host, fault)),
     ];
     let faults = vec(((0..minutes * 60_000).no_shrink(), fault), 0..usize::try_from(minutes * 20).unwrap());
-    (faults, any::<u64>().no_shrink(), any::<[bool; 3]>()).prop_map(
-        |(mut faults, seed, [is_authenticated, connects, polls])| {
+    (faults, any::<u64>().no_shrink(), any::<[bool; 4]>()).prop_map(
+        |(mut faults, seed, [is_authenticated, connects, polls, detects])| {
             faults.sort_by_key(|(at, _)| *at);
-            Script { seed, is_authenticated, connects, polls, faults }
+            Script { seed, is_authenticated, connects, polls, detects, faults }
         },
     )
 }
 
 fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
-    let Script { seed, is_authenticated, connects, polls, faults } = script;
+    let Script { seed, is_authenticated, connects, polls, detects, faults } = script;
     let secrets = if is_authenticated { vec!["secret".to_owned()] } else { Vec::new() };
     let mut cluster = Cluster::new(
         seed,
         nodes,
-        Options { secrets, is_authenticated, connects, polls, ..Options::default() },
+        Options { secrets, is_authenticated, connects, polls, detects, ..Options::default() },
     );
     for (at, fault) in faults {
         cluster.run_for(Duration::from_millis(at).saturating_sub(cluster.now()));

@@ -18,6 +18,8 @@ use crate::{
     event::{Event, EventKind},
     member::{Health, MemberState},
     name::TopologyName,
+    node::Node,
+    observation::{Liveness, Observation},
     time::Now,
     view::{Changes, Completeness, Report, View},
 };
@@ -142,6 +144,7 @@ impl Scenario {
     /// The daemon restarts. It keeps its members, and the connections of a BEAM node.
     pub(super) fn restart(&mut self) {
         let before = self.membership.snapshot();
+        let has_detector = !self.membership.observations.is_empty();
         let options = MembershipOptions {
             revision: before.revision,
             members: before.members,
@@ -151,6 +154,9 @@ impl Scenario {
         self.membership = Membership::new(options, self.now());
         self.inputs.clear();
         self.configure();
+        if has_detector {
+            self.membership.restore_observations();
+        }
         self.membership.restore([&topology()], false, self.now());
         self.run();
     }
@@ -214,6 +220,14 @@ impl Scenario {
             let upserts = nodes(&self.heartbeats);
             self.report(Report::Apply(Changes { ttl: Some(TTL), upserts, ..Changes::default() }));
         }
+    }
+
+    /// The failure detector reports a node. A living node describes itself, with the reason if its check fails.
+    pub(super) fn observe(&mut self, described: &str, liveness: Liveness, failure: Option<&str>) {
+        let described = failure.into_iter().fold(node(described), Node::with_failure);
+        let node = Some(described.clone()).filter(|_| liveness == Liveness::Alive);
+        self.membership.handle_observation(described.name(), Observation { liveness, node }, self.now());
+        self.follow();
     }
 
     // The source

@@ -6,7 +6,7 @@ use super::scenario::{
     Connect::{self, Beam, Tcp},
     Scenario, TTL,
 };
-use crate::{event::EventKind, member::Health};
+use crate::{event::EventKind, member::Health, observation::Liveness};
 
 const NONE: Connect = Connect::None;
 const NINE: &str = "a b c d e f g h i";
@@ -593,4 +593,55 @@ fn the_table_is_complete() {
     let gossip = tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs"));
     tests.extend(gossip.intersection(&rows).cloned());
     assert_eq!(rows, tests);
+}
+
+#[test]
+fn a_machine_loses_power() {
+    for connect in [NONE, Tcp, Beam] {
+        let mut cluster = Scenario::with(connect, "a b");
+        cluster.observe("a", Liveness::Alive, None);
+        cluster.observe("b", Liveness::Unanswered, None);
+        cluster.check_no_events();
+        cluster.observe("a", Liveness::Unreachable, None);
+        cluster.wait(60);
+        cluster.check("a:down b");
+        let connections = cluster.membership.snapshot().members["a@h"].topologies.clone();
+        assert!(
+            connections.iter().all(|it| matches!(it.connection.as_str(), "up" | "none")),
+            "nothing is closed"
+        );
+        cluster.restart();
+        cluster.list("a b");
+        cluster.observe("a", Liveness::Unanswered, None);
+        cluster.wait(1);
+        cluster.check("a:down b");
+        cluster.observe("a", Liveness::Alive, None);
+        cluster.wait(1);
+        cluster.check("a b");
+    }
+}
+
+#[test]
+fn only_the_daemon_of_a_node_is_killed() {
+    for (connect, expected) in [(NONE, "a:down"), (Tcp, "a"), (Beam, "a")] {
+        let mut cluster = Scenario::with(connect, "a");
+        cluster.observe("a", Liveness::Alive, None);
+        cluster.observe("a", Liveness::Stopped, None);
+        cluster.check(expected);
+    }
+}
+
+#[test]
+fn an_application_fails_its_check_or_drains() {
+    for connect in [NONE, Tcp] {
+        let mut cluster = Scenario::with(connect, "a");
+        cluster.observe("a", Liveness::Alive, Some("its check fails"));
+        cluster.check("a:down");
+        assert_eq!(cluster.events.last().unwrap().reason, Some("its check fails".into()));
+        cluster.observe("a!", Liveness::Alive, None);
+        cluster.wait(60);
+        cluster.check("a:leaving");
+        cluster.observe("a", Liveness::Alive, None);
+        cluster.check("a");
+    }
 }

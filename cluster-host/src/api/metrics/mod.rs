@@ -94,6 +94,11 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "Reloads of the configuration and the plugins, by result.",
         reloads,
     );
+    metrics.counter(
+        "cluster_failure_detector_datagrams_total",
+        "Datagrams of the failure detector: sent, unsent, accepted, unreadable, duplicate or clock_skew.",
+        counters.datagrams().map(|(result, count)| ([("result", result)], count)),
+    );
     let refused = counters.is_refused.load(Relaxed);
     metrics.gauge(
         "cluster_reload_rejected",

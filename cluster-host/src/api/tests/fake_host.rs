@@ -179,6 +179,7 @@ pub(crate) fn explanation(name: &str) -> Explanation {
             awaits_heartbeat: false,
             retained_reason: Some("it would cost others".into()),
         }],
+        failure_detector: None,
     }
 }
 
@@ -229,6 +230,13 @@ impl Backend for FakeHost {
 
     fn hooks(&self) -> Vec<Hook> {
         vec![hook()]
+    }
+
+    fn update_node(
+        &self,
+        _: crate::NodeUpdate,
+    ) -> BoxFuture<'_, Result<crate::UpdatedNode, crate::UpdateError>> {
+        Box::pin(async { Err(crate::UpdateError::NoNode) })
     }
 
     /// Explains the members.

@@ -187,7 +187,7 @@ async fn members_are_text_if_the_header_or_the_query_requests_it() {
         assert_eq!(head.contains("\r\ncontent-type: text/plain; charset=utf-8\r\n"), is_text, "{head}");
     }
     let refused = raw(&server, &["GET /v1/members?format=xml HTTP/1.0"]).await;
-    assert!(refused.starts_with("HTTP/1.0 400 ") && refused.contains("unknown variant `xml`"), "{refused}");
+    assert!(refused.starts_with("HTTP/1.0 400 ") && refused.contains("write json or text"), "{refused}");
 
     let names: Vec<String> = (0..5_000).map(|number| format!("n{number:05}@h")).collect();
     let server = Server::start(FakeHost::new(7, names.iter().map(|name| up(name))), Limits::default());

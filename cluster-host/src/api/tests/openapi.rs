@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use cluster_client::{
-    EventMessage, Forgotten, Hooks, Members, Plugins, Problem, Reload, Resync, Target, Topologies,
+    EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync, Target,
+    Topologies, UpdatedNode,
 };
 use cluster_core::{Explanation, MemberState, NODE_NAME_CHARS_MAX, NodeName};
 use schemars::{JsonSchema, generate::SchemaSettings};
@@ -101,8 +102,19 @@ fn paths(schemas: &mut Schemas) -> Value {
     content["text/plain"] = json!({ "schema": { "type": "string", "description": text } });
     let format =
         query("format", &json!({ "enum": ["json", "text"] }), "Format. Overrides the header accept.");
-    paths["/v1/members"]["get"] =
-        schemas.operation("members", "List the members.", &json!([format]), &content);
+    let texts = json!({ "type": "array", "items": { "type": "string" } });
+    let parameters = json!([
+        format,
+        query("state", &texts, "Return only members in one of these states: up, down, leaving, discovered."),
+        query("topology", &texts, "Return only the local node and the members of this topology."),
+        query("attribute", &texts, "Return only members with this attribute: KEY=VALUE."),
+    ]);
+    paths["/v1/members"]["get"] = schemas.operation("members", "List the members.", &parameters, &content);
+    let content = schemas.json::<UpdatedNode>();
+    paths["/v1/node"]["patch"] =
+        schemas.operation("update_node", "Drain the local node, or change its attributes.", &none, &content);
+    paths["/v1/node"]["patch"]["requestBody"] =
+        json!({ "required": true, "content": schemas.json::<NodeUpdate>() });
     let content = schemas.json::<Explanation>();
     paths["/v1/members/{name}"]["get"] =
         schemas.operation("explain", "Explain why a node is, or is not, in the cluster.", &name, &content);

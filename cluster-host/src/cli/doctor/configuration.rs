@@ -20,7 +20,7 @@ pub(super) fn check(path: &Path, registry: &mut Registry, report: &mut Report) -
             return None;
         }
     };
-    let errors = config::pin_and_validate(&loaded, registry);
+    let errors = config::pin_and_validate(&mut loaded, registry);
     add_all(report, &errors);
     add_all(report, &config::warnings(&loaded));
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {

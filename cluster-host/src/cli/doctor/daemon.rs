@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_client::{Client, Error as ClientError, Members, Reload, Topology};
 use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
+    ConnectionDetails, ConnectionState, Explanation, Health, Liveness, Member, MemberState, NodeName, Reason,
     TopologyName,
 };
 use cluster_sdk::Check;
@@ -12,8 +12,10 @@ use cluster_sdk::Check;
 use super::report::{Phase, Report, Subject};
 use crate::config::LoadedConfig;
 
-/// Limit of the members whose connections are requested.
-const EXPLAINED_MAX: usize = 32;
+/// Limit of the members whose details are requested.
+const EXPLAINED_MAX: usize = 256;
+/// Limit of the names in one line.
+const NAMES_SHOWN_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) enum Daemon {
@@ -35,7 +37,7 @@ pub(super) struct DaemonState {
     address: String,
     members: Members,
     topologies: BTreeMap<TopologyName, Topology>,
-    /// Details of the members that are not up.
+    /// Details of members, first of those that are not up.
     explanations: BTreeMap<NodeName, Explanation>,
     /// Result of a dry run of a reload.
     reload: Result<Reload, ClientError>,
@@ -97,6 +99,7 @@ impl Daemon {
     /// Returns a failed check if the connection to a node is down.
     pub(super) fn check_connection(&self, node: &NodeName) -> Option<Check> {
         let explanation = self.state()?.explanations.get(node)?;
+        explanation.member.as_ref().filter(|member| !member.is_up())?;
         let is_down = |connection: &&ConnectionDetails| {
             !matches!(connection.state, ConnectionState::Up | ConnectionState::None)
         };
@@ -140,6 +143,9 @@ impl Daemon {
             Self::Running(state) => {
                 add(state.check_config(loaded));
                 add(state.check_local_node());
+                if loaded.config.failure_detector.is_some() {
+                    state.check_failure_detector().into_iter().for_each(add);
+                }
                 for name in topologies {
                     if let Some(topology) = state.topologies.get(name) {
                         let subject = Subject::topology(name.as_str());
@@ -155,9 +161,9 @@ impl DaemonState {
     async fn read(client: &Client, members: Members) -> Result<Self, ClientError> {
         let topologies = client.topologies().await?;
         let mut explanations = BTreeMap::new();
-        let not_up =
-            members.members.iter().filter(|member| !member.is_self && member.state != MemberState::Up);
-        for member in not_up.take(EXPLAINED_MAX) {
+        let mut others: Vec<_> = members.members.iter().filter(|member| !member.is_self).collect();
+        others.sort_by_key(|member| member.is_up());
+        for member in others.into_iter().take(EXPLAINED_MAX) {
             // The member may be removed in the meantime.
             if let Ok(explanation) = client.explain(&member.name).await {
                 explanations.insert(member.name.clone(), explanation);
@@ -216,6 +222,32 @@ impl DaemonState {
         Check::pass("daemon", format!("it responds at {address} and runs the current configuration"))
     }
 
+    /// Returns one check for each result of the failure detector, with the members that have it.
+    fn check_failure_detector(&self) -> Vec<Check> {
+        const NAME: &str = "failure detector";
+        let mut groups: BTreeMap<&str, (Liveness, Vec<&str>)> = BTreeMap::new();
+        for (name, explanation) in &self.explanations {
+            if let Some(liveness) = explanation.failure_detector {
+                groups.entry(liveness.as_str()).or_insert((liveness, Vec::new())).1.push(name.as_str());
+            }
+        }
+        let check = |(liveness, names): (Liveness, Vec<&str>)| {
+            let Some(reason) = liveness.reason() else {
+                return Check::pass(
+                    NAME,
+                    format!("{} of {} members answer", names.len(), self.explanations.len()),
+                );
+            };
+            let more = names.len().checked_sub(NAMES_SHOWN_MAX).filter(|more| *more > 0);
+            let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
+            let shown: Vec<_> = names.into_iter().take(NAMES_SHOWN_MAX).collect();
+            let details = format!("{}{more}: {reason}", shown.join(", "));
+            let fix = reason.help().unwrap_or("start the machine and its daemon, or repair the network");
+            if liveness.is_dead() { Check::fail(NAME, details, fix) } else { Check::warn(NAME, details, fix) }
+        };
+        groups.into_values().map(check).collect()
+    }
+
     /// Checks that the local node is up.
     fn check_local_node(&self) -> Check {
         let Some(node) = self.local_node() else {
@@ -223,6 +255,13 @@ impl DaemonState {
         };
         if node.state == MemberState::Up {
             return Check::pass("local node", format!("{} is up", node.name));
+        }
+        if node.state == MemberState::Leaving {
+            return Check::warn(
+                "local node",
+                format!("{} is draining", node.name),
+                "run 'cluster-host drain --cancel'",
+            );
         }
         let reason = node.reason.as_ref().map_or("no reason given", Reason::message);
         let fix = node

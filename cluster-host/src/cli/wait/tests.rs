@@ -17,7 +17,7 @@ fn api_args(address: Address) -> ApiArgs {
 
 fn args(server: &Server, members: usize, timeout: Duration) -> WaitArgs {
     let api = api_args(server.address.clone().into());
-    WaitArgs { api, members, topology: None, timeout, json: false }
+    WaitArgs { api, members, filter: FilterArgs::default(), timeout, json: false }
 }
 
 async fn waited(args: WaitArgs) -> (Exit, String) {
@@ -92,8 +92,8 @@ async fn prints_the_missing_members_after_the_timeout() {
     expect![[r#"
         {"reached":false,"wanted":4,"up":1,"missing":[{"name":"n1@10.0.0.7","state":"down","reason":"connection lost: \"peer\" reset"}],"topologies":[{"name":"gossip","health":"degraded","reason":"no route to host"}]}
     "#]].assert_eq(&json);
-    let office: TopologyName = "office".parse().unwrap();
-    let (_, line) = after_timeout(&server, |args| WaitArgs { topology: Some(office.clone()), ..args }).await;
+    let office = || FilterArgs { topology: Some("office".to_owned()), ..FilterArgs::default() };
+    let (_, line) = after_timeout(&server, |args| WaitArgs { filter: office(), ..args }).await;
     expect![[r#"
         0 of 4 members are up after TIME; not up: a@h (not in the topology), n1@10.0.0.7 (down: connection lost: "peer" reset); 2 more are not discovered; topology office (does not exist)
     "#]].assert_eq(&line);
@@ -109,19 +109,21 @@ async fn fails_if_the_daemon_does_not_run_or_does_not_respond() {
     assert!(line.contains("the socket does not exist"), "{line}");
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let api = api_args(format!("http://{}", silent.local_addr().unwrap()).parse().unwrap());
-    let (exit, line) = waited(WaitArgs { api, members: 1, topology: None, timeout: SOON, json: false }).await;
+    let (exit, line) =
+        waited(WaitArgs { api, members: 1, filter: FilterArgs::default(), timeout: SOON, json: false }).await;
     assert_eq!(exit, Exit::Unreachable);
     assert!(line.contains("no response"), "{line}");
 }
 
 #[track_caller]
 fn check(events: &[Event], topology: Option<&str>, expected: &Expect) {
-    let topology = topology.map(|name| name.parse().unwrap());
+    let mut filter = MemberFilter::default();
+    filter.topologies.extend(topology.map(|name| name.parse().unwrap()));
     let mut members = MembershipTracker::default();
     for event in events {
-        members.apply(&Update::Event(event.clone()), topology.as_ref());
+        members.apply(&Update::Event(event.clone()), &filter);
     }
-    expected.assert_eq(&members.outcome(9, false).line(Duration::from_secs(60)));
+    expected.assert_eq(&members.outcome(9, false).line(Duration::from_secs(60), &[]));
 }
 
 #[test]

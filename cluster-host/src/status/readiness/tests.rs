@@ -96,9 +96,8 @@ fn local_node_must_be_up() {
     readiness.configure(&Config::default(), true);
     let waits = refused("the local node is not up yet");
     assert_eq!(check(&readiness, "", &[]), waits);
-    assert_eq!(check(&readiness, "a- b", &[]), waits);
     assert_eq!(check(&readiness, "a b", &[]), Ok("ready: 2 members are up".to_owned()));
-    assert_eq!(check(&readiness, "a- b", &[]), waits);
+    assert_eq!(check(&readiness, "a- b", &[]), refused("the local node is down"));
 }
 
 #[test]

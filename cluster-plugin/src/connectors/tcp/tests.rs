@@ -34,7 +34,7 @@ impl Service {
 }
 
 fn host(port: u16) -> TestHost {
-    TestHost::connector::<Tcp>(json!({ "port": port })).unwrap()
+    TestHost::connector::<Tcp>(json!({ "port": port, "hold": true })).unwrap()
 }
 
 fn node(name: &str) -> Node {
@@ -140,7 +140,7 @@ fn a_silent_node_is_disconnected_after_dead_after() {
     /// A socket filter with only this instruction drops all packets.
     const RETURN: u16 = 0x06;
     let service = Service::start();
-    let config = json!({ "port": service.port(), "dead_after": "1s" });
+    let config = json!({ "port": service.port(), "dead_after": "1s", "hold": true });
     let host = TestHost::connector::<Tcp>(config).unwrap();
     let app = node("app@127.0.0.1");
     assert_eq!(connect(&host, &app), OperationOutcome::Done);
@@ -155,14 +155,27 @@ fn a_silent_node_is_disconnected_after_dead_after() {
 async fn keepalives_fit_into_dead_after() {
     let service = Service::start();
     let stream = TcpStream::connect(service.0.local_addr().unwrap()).await.unwrap();
-    for (dead_after, interval) in [(1, 1), (10, 3), (60, 20)] {
+    for (dead_after, idle) in [(1, 1), (10, 3), (60, 20)] {
         set_keepalive(&stream, Duration::from_secs(dead_after)).unwrap();
         let socket = SockRef::from(&stream);
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_secs(dead_after)));
-        assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(interval));
-        assert_eq!(socket.tcp_keepalive_interval().unwrap(), Duration::from_secs(interval));
+        assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(idle));
+        assert_eq!(socket.tcp_keepalive_interval().unwrap(), Duration::from_secs(1));
     }
+}
+
+#[test]
+fn short_connections_are_repeated_until_one_is_refused() {
+    let service = Service::start();
+    let host = TestHost::connector::<Tcp>(json!({ "port": service.port(), "interval": "20ms" })).unwrap();
+    assert_eq!(connect(&host, &node("a@127.0.0.1")), OperationOutcome::Done);
+    for _ in 0..3 {
+        assert_eq!(service.accept().read(&mut [0]).unwrap(), 0, "the connector closes the connection");
+    }
+    expect_list(&host, &["a@127.0.0.1"]);
+    drop(service);
+    assert!(!host.next_connection_change().unwrap().up);
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl World {
         if let Some(StoreOperation::Withdraw(node, ttl)) =
             self.peers[index].protocol.leave().filter(|_| leaves)
         {
-            let entry = (node.clone().with_leaving(), self.now.instant + ttl);
+            let entry = (node.clone().with_left(), self.now.instant + ttl);
             self.store.insert(node.name().clone(), entry);
         }
     }
@@ -140,7 +140,7 @@ impl World {
                     peer.protocol.handle_announced(node, now, random);
                 }
                 StoreOperation::Withdraw(node, ttl) => {
-                    self.store.insert(node.name().clone(), (node.with_leaving(), now + ttl));
+                    self.store.insert(node.name().clone(), (node.with_left(), now + ttl));
                     peer.protocol.handle_withdrawn();
                 }
             }
@@ -264,7 +264,7 @@ fn an_earlier_start_is_the_member_only_after_the_later_one_has_ended() {
         world.store.insert(node.name().clone(), (node, world.now.instant + LEFT_TTL));
         world.peers[0].protocol.handle_change(world.now.instant);
     };
-    for earlier in [node(1).with_incarnation(1), node(1).with_incarnation(1).with_leaving()] {
+    for earlier in [node(1).with_incarnation(1), node(1).with_incarnation(1).with_left()] {
         write(&mut world, earlier);
         world.run(Duration::from_secs(10));
     }

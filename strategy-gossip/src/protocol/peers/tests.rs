@@ -38,7 +38,7 @@ impl Script {
             self.now,
             from,
             incarnation,
-            &Heartbeat { node, interval: None, members: 0 },
+            &Heartbeat { node, interval: None, members: 0, port: None },
         )
     }
 
@@ -198,9 +198,9 @@ fn unexpected_parts_of_a_record_are_removed() {
         .address("10.0.0.1:1")
         .address("8.8.8.8:1")
         .with_incarnation(9)
-        .with_leaving()
+        .with_left()
         .attribute("zone", "eu");
-    let heartbeat = Heartbeat { node, interval: None, members: 0 };
+    let heartbeat = Heartbeat { node, interval: None, members: 0, port: None };
     script.peers.handle_heartbeat(script.now, HOST, Some(2), &heartbeat);
     assert_eq!(
         script.report(),
@@ -247,13 +247,13 @@ fn the_number_of_different_names_is_limited() {
 fn intervals_and_time_outs_grow_with_the_cluster() {
     let config = Config { heartbeat_interval: ConfigDuration::from_secs(1), ..Config::default() };
     let mut script = Script::with(&config);
-    assert_eq!(script.peers.interval(), Duration::from_secs(1));
+    assert_eq!(script.peers.interval(false), Duration::from_secs(1));
     for number in 1..400_u32 {
         script.alive_from(number.into(), &format!("n{number}@h"), Some(1), "");
     }
-    assert_eq!(script.peers.interval(), Duration::from_secs(4));
+    assert_eq!(script.peers.interval(false), Duration::from_secs(4));
     let node = Node::try_new("slow@h").unwrap();
-    let heartbeat = Heartbeat { node, interval: Some(Duration::from_secs(4)), members: 400 };
+    let heartbeat = Heartbeat { node, interval: Some(Duration::from_secs(4)), members: 400, port: None };
     script.peers.handle_heartbeat(script.now, HOST, Some(1), &heartbeat);
     assert_eq!(script.peers.poll_changes(script.now).unwrap().ttl, Some(Duration::from_secs(120)));
     assert_eq!(script.at(100_000).alive("n1@h", Some(1), ""), PeerUpdate::New);

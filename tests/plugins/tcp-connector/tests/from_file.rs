@@ -78,7 +78,7 @@ fn a_connector_works_from_a_shared_library() {
     let start = InstanceArgs::new(
         ExportKind::Connector,
         "tcp-from-file",
-        json!({ "port": service.local_addr().unwrap().port(), "dead_after": "2s" }),
+        json!({ "port": service.local_addr().unwrap().port(), "dead_after": "2s", "hold": true }),
         "test",
     );
     let errors = plugin.validate(start.kind, &start.name, &json!({ "prot": 1 }), &start.local).unwrap();

@@ -2,25 +2,27 @@
 
 use std::{fmt, marker::PhantomData};
 
-use cluster_sdk::{
-    schemars::JsonSchema,
-    serde::{
-        Deserialize, Deserializer,
-        de::{self, IntoDeserializer, value},
-    },
+use schemars::JsonSchema;
+use serde::{
+    Deserialize, Deserializer,
+    de::{self, IntoDeserializer, value},
 };
 
-/// Schema of such an option.
-#[derive(JsonSchema)]
-#[schemars(crate = "cluster_sdk::schemars", untagged)]
-#[expect(dead_code, reason = "only its schema is used")]
-pub(super) enum OneOrMany<T> {
+/// Schema of an option that uses [`one_or_many`]: `#[schemars(with = "OneOrMany<T>")]`.
+#[derive(Debug, JsonSchema)]
+#[schemars(untagged)]
+pub enum OneOrMany<T> {
+    /// One value.
     One(T),
+    /// A list of values.
     Many(Vec<T>),
 }
 
-/// Reads one value or a list of values. An error describes the wrong value.
-pub(super) fn one_or_many<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
+/// Reads one value or a list of values: `#[serde(deserialize_with = "one_or_many")]`.
+///
+/// # Errors
+/// The error of the wrong value. An untagged enum would only report that no variant matches.
+pub fn one_or_many<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de>,

@@ -1,0 +1,87 @@
+//! Selection of members by state, topology and attributes.
+
+use cluster_core::{Member, MemberState, TopologyName};
+
+use crate::http::encode;
+
+/// Conditions for members. A member must meet all of them, and the default selects each member.
+///
+/// ```
+/// use cluster_client::MemberFilter;
+///
+/// let mut filter = MemberFilter::default();
+/// filter.add("state", "up,leaving")?;
+/// filter.add("attribute", "role=api")?;
+/// assert_eq!(filter.query(), "state=up&state=leaving&attribute=role%3Dapi");
+/// assert!(filter.add("state", "running").is_err());
+/// # Ok::<(), cluster_client::FilterError>(())
+/// ```
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberFilter {
+    /// States of which the member must have one. Empty means any state.
+    pub states: Vec<MemberState>,
+    /// Topologies that must report the member. The local node belongs to each topology.
+    pub topologies: Vec<TopologyName>,
+    /// Keys and values that the member must have.
+    pub attributes: Vec<(String, String)>,
+}
+
+/// Error: a condition is not valid. The message contains the fix.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct FilterError(String);
+
+impl MemberFilter {
+    /// Adds a condition in the form of a query parameter: `state=up,leaving`, `topology=NAME` or `attribute=KEY=VALUE`.
+    ///
+    /// # Errors
+    /// The name is another one, or the value does not have this form.
+    pub fn add(&mut self, name: &str, value: &str) -> Result<(), FilterError> {
+        let invalid = |fix: &str| FilterError(format!("{name} {value:?} is not valid; write {fix}"));
+        match name {
+            "state" => {
+                for text in value.split(',') {
+                    let state = serde_json::from_value(text.into());
+                    self.states.push(state.map_err(|_unknown| invalid("up, down, leaving or discovered"))?);
+                }
+            }
+            "topology" => {
+                self.topologies.push(value.parse().map_err(|_invalid| invalid("the name of a topology"))?)
+            }
+            "attribute" => {
+                let (key, value) = value.split_once('=').ok_or_else(|| invalid("KEY=VALUE"))?;
+                self.attributes.push((key.to_owned(), value.to_owned()));
+            }
+            _ => {
+                return Err(FilterError(format!(
+                    "unknown parameter {name:?}; write state, topology or attribute"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a member meets all conditions.
+    #[must_use]
+    pub fn matches(&self, member: &Member) -> bool {
+        let is_in = |name: &TopologyName| {
+            member.is_self || member.topologies.iter().any(|report| report.name == *name)
+        };
+        (self.states.is_empty() || self.states.contains(&member.state))
+            && self.topologies.iter().all(is_in)
+            && self.attributes.iter().all(|(key, value)| member.attributes.get(key) == Some(value))
+    }
+
+    /// Returns the query of `GET /v1/members`, without the `?`.
+    #[must_use]
+    pub fn query(&self) -> String {
+        let states = self.states.iter().map(|state| format!("state={state}"));
+        let topologies = self.topologies.iter().map(|name| format!("topology={name}"));
+        let attributes = self
+            .attributes
+            .iter()
+            .map(|(key, value)| format!("attribute={}", encode(&format!("{key}={value}"))));
+        states.chain(topologies).chain(attributes).collect::<Vec<_>>().join("&")
+    }
+}

@@ -1,0 +1,105 @@
+//! Results of the failure detector, and how they combine with the reports of the strategies.
+
+use super::{Membership, members::Cause, restore};
+use crate::{
+    discovery::{Recovery, ReportedNode},
+    name::NodeName,
+    node::Node,
+    observation::{Liveness, Observation},
+    time::Now,
+};
+
+/// Everything that the failure detector has reported about a member.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Observed {
+    /// `None` until the first result since the start of the daemon.
+    pub(super) liveness: Option<Liveness>,
+    /// Last description of the member by its own daemon.
+    pub(super) node: Option<Node>,
+}
+
+impl Observed {
+    pub(super) fn is_alive(&self) -> bool {
+        self.liveness == Some(Liveness::Alive)
+    }
+
+    /// Whether the member answers, and its node is ready for connections.
+    pub(super) fn is_available(&self) -> bool {
+        self.is_alive() && self.node.as_ref().is_some_and(Node::is_available)
+    }
+
+    /// Returns the current form of a report. If the node wrote the report itself, the failure detector has the same
+    /// description, and repairs lost changes sooner.
+    pub(super) fn current<'a>(&'a self, reported: &'a ReportedNode) -> &'a Node {
+        let is_same = |node: &&Node| self.is_alive() && node.incarnation() == reported.node.incarnation();
+        self.node.as_ref().filter(is_same).unwrap_or(&reported.node)
+    }
+}
+
+impl Membership {
+    /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
+    pub fn handle_observation(&mut self, name: &NodeName, observation: Observation, now: Now) {
+        if !self.members.contains_key(name) {
+            return;
+        }
+        let observed = self.observations.entry(name.clone()).or_default();
+        let before = observed.clone();
+        observed.liveness = Some(observation.liveness);
+        // Of a restored description, only a failure stays without an answer.
+        let is_kept = |node: &Node| observation.liveness != Liveness::Unanswered || node.failure().is_some();
+        observed.node = observation.node.or_else(|| observed.node.take().filter(is_kept));
+        let is_back = before.liveness.is_some() && !before.is_available() && observed.is_available();
+        let recovery = if is_back { Recovery::Ready } else { Recovery::None };
+        self.update(name, recovery, &Cause::default(), now);
+        self.resume_attempts(now);
+        self.finish(now);
+    }
+
+    /// Keeps what the failure detector had reported before the restart of the daemon, until it reports again. If there
+    /// is a failure detector, call this before [`Membership::restore`].
+    pub fn restore_observations(&mut self) {
+        for member in self.members.values().filter(|member| !member.is_self) {
+            let observed = Observed { liveness: None, node: Some(restore::node(member)) };
+            self.observations.insert(member.name.clone(), observed);
+        }
+    }
+
+    /// Whether no member is up although its daemon does not answer the failure detector.
+    #[must_use]
+    pub fn is_monitored(&self) -> bool {
+        self.unmonitored.is_empty()
+    }
+
+    /// Returns the results that apply to a member. A verdict does not apply to a later start that announces itself,
+    /// because that start may have no failure detector.
+    pub(super) fn observed(&self, name: &NodeName) -> Observed {
+        let mut observed = self.observations.get(name).cloned().unwrap_or_default();
+        let announcing = self.topologies.values().filter(|topology| topology.ttl.is_some());
+        let announced = announcing.filter_map(|topology| topology.get(name)?.node.incarnation()).max();
+        let observed_start = observed.node.as_ref().and_then(Node::incarnation);
+        if observed.liveness.is_some_and(Liveness::is_dead)
+            && observed_start.is_some_and(|it| Some(it) < announced)
+        {
+            observed = Observed { liveness: Some(Liveness::Unanswered), node: None };
+        }
+        if observed.liveness != Some(Liveness::Alive) && announced.is_some() {
+            // The reports are more recent than the last description.
+            observed.node = None;
+        }
+        observed
+    }
+
+    /// Updates the data that belongs to a member after its change.
+    pub(super) fn index_observation(&mut self, name: &NodeName) {
+        let member = self.members.get(name);
+        let liveness = self.observations.get(name).and_then(|observed| observed.liveness);
+        if member.is_some_and(|member| member.is_up()) && liveness.is_some_and(|it| it != Liveness::Alive) {
+            self.unmonitored.insert(name.clone());
+        } else {
+            self.unmonitored.remove(name);
+        }
+        if member.is_none_or(|member| member.is_self) {
+            self.observations.remove(name);
+        }
+    }
+}

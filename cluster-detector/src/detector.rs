@@ -1,0 +1,463 @@
+//! State machine of the failure detector.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use cluster_core::{Liveness, Node, NodeName, Observation};
+
+use crate::{
+    digest::Digest,
+    message::{Body, Description, Message, NodeId},
+    peers::{Peer, Peers, around},
+    probe::{PortState, Probe, ROUNDS},
+};
+
+/// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
+const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// Witnesses in each round.
+const WITNESSES: usize = 2;
+/// Number of members among which witnesses are chosen that are not suspects themselves.
+const WITNESS_CANDIDATES: usize = 8;
+/// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure of many
+/// nodes takes few steps.
+const WIDENING: usize = 4;
+/// Number of times that a message to all members is sent. The digest repairs the remaining losses.
+const BROADCAST_COPIES: u8 = 3;
+/// Number of probes above which new members wait for their first one.
+const PROBES_MAX: usize = 64;
+
+/// Settings of a [`Detector`].
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// Time from a late heartbeat to the verdict. A network outage that is shorter causes no verdict.
+    pub timeout: Duration,
+    /// First of the [`PORTS`](crate::PORTS) ports at which daemons receive.
+    pub port: u16,
+    /// Seed for the choice of witnesses.
+    pub seed: u64,
+}
+
+/// Work that a [`Detector`] requests.
+#[derive(Debug)]
+pub enum Output {
+    /// Send a message to each of these addresses.
+    Send(Vec<SocketAddr>, Message),
+    /// Open a TCP connection, and pass the result to [`Detector::handle_port`]. A time-out is no result.
+    Connect(NodeId, SocketAddr),
+    /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
+    Observed(NodeName, Observation),
+}
+
+/// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
+#[derive(Debug)]
+pub struct Detector {
+    options: Options,
+    id: NodeId,
+    local: Description,
+    version: u64,
+    peers: Peers,
+    probes: BTreeMap<NodeId, Probe>,
+    /// Peers that wait for their first probe.
+    unprobed: BTreeSet<NodeId>,
+    /// Predecessor in the ring, and the time at which its heartbeat is late.
+    watched: Option<(NodeId, Instant)>,
+    /// Digest of the predecessor since the last heartbeat of the local node.
+    received_digest: Option<Digest>,
+    /// Last peer of the round robin over all peers, and of that over the dead ones.
+    sweep_position: NodeId,
+    dead_position: NodeId,
+    /// Whether a dead peer has answered. Then a partition may have healed, and all dead peers are pinged.
+    has_revival: bool,
+    /// Messages to all members, each with the number of copies that are left.
+    broadcasts: Vec<(Body, u8)>,
+    heartbeat_at: Instant,
+    round_at: Option<Instant>,
+    random: fastrand::Rng,
+    outputs: VecDeque<Output>,
+}
+
+impl Detector {
+    /// Creates a detector without members.
+    #[must_use]
+    pub fn new(options: Options, local: Description, now: Instant) -> Self {
+        let id = NodeId::of(local.node.name());
+        Self {
+            options,
+            id,
+            version: local.version(),
+            local,
+            peers: Peers::default(),
+            probes: BTreeMap::new(),
+            unprobed: BTreeSet::new(),
+            watched: None,
+            received_digest: None,
+            sweep_position: id,
+            dead_position: id,
+            has_revival: false,
+            broadcasts: Vec::new(),
+            heartbeat_at: now,
+            round_at: None,
+            random: fastrand::Rng::with_seed(options.seed),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Returns the name of the local node.
+    #[must_use]
+    pub fn name(&self) -> &NodeName {
+        self.local.node.name()
+    }
+
+    /// Whether a member answers.
+    #[must_use]
+    pub fn is_alive(&self, name: &NodeName) -> bool {
+        self.peers.get(NodeId::of(name)).is_some_and(Peer::is_alive)
+    }
+
+    /// Changes [`Options::timeout`].
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.options.timeout = timeout;
+    }
+
+    /// Changes the description of the local node, and sends it to all members. The name must be the same.
+    pub fn set_local(&mut self, local: Description, now: Instant) {
+        if local != self.local {
+            self.broadcasts.retain(|(body, _)| !matches!(body, Body::Ack { .. }));
+            (self.version, self.local) = (local.version(), local.clone());
+            self.broadcast(Body::Ack { description: local, relay_to: None });
+            self.finish(now);
+        }
+    }
+
+    /// Adds a member, or changes the addresses of its machine.
+    pub fn set_member(&mut self, name: &NodeName, hosts: &[IpAddr], now: Instant) {
+        let id = NodeId::of(name);
+        if id == self.id || self.peers.get(id).is_some_and(|peer| *peer.hosts == *hosts) {
+            return;
+        }
+        self.peers.entry(id, name).hosts = hosts.into();
+        if !self.peers.alive().contains(&id) {
+            self.probes.remove(&id);
+            self.unprobed.insert(id);
+        }
+        self.finish(now);
+    }
+
+    /// Removes a member.
+    pub fn remove_member(&mut self, name: &NodeName, now: Instant) {
+        let id = NodeId::of(name);
+        self.peers.remove(id);
+        self.probes.remove(&id);
+        self.unprobed.remove(&id);
+        self.finish(now);
+    }
+
+    /// Handles a message of the daemon that receives at `from`. Nodes that are not members receive answers too,
+    /// because member lists can differ.
+    pub fn handle_message(&mut self, from: SocketAddr, message: Message, now: Instant) {
+        let Message { sender, digest, body } = message;
+        if sender == self.id {
+            return;
+        }
+        if let Some(peer) = self.peers.get_mut(sender) {
+            peer.address = Some(from);
+        }
+        self.handle_body(sender, from, body, now);
+        match self.peers.get(sender) {
+            Some(peer) if peer.is_alive() => self.handle_answer(sender, now),
+            Some(_) => self.start_probe(sender),
+            None => {}
+        }
+        if self.watched.is_some_and(|(watched, _)| watched == sender) {
+            self.received_digest = Some(digest);
+        }
+        self.finish(now);
+    }
+
+    /// Handles the result of [`Output::Connect`].
+    pub fn handle_port(&mut self, id: NodeId, port: PortState) {
+        if let Some(probe) = self.probes.get_mut(&id) {
+            probe.handle_port(port);
+        }
+    }
+
+    /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`] first.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        if self.round_at.take_if(|due| *due <= now).is_some() {
+            self.run_round();
+        }
+        if let Some((watched, _)) = self.watched.filter(|(_, late_at)| *late_at <= now) {
+            self.watch(watched, now);
+            self.start_probe(watched);
+        }
+        if self.heartbeat_at <= now {
+            self.heartbeat_at = now + HEARTBEAT_INTERVAL;
+            self.send_heartbeat();
+            self.repair();
+        }
+        self.finish(now);
+    }
+
+    /// Returns when to call [`Detector::handle_timeout`] next.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Instant {
+        let late_at = self.watched.map(|(_, late_at)| late_at);
+        self.round_at.into_iter().chain(late_at).fold(self.heartbeat_at, Instant::min)
+    }
+
+    /// Returns the next output, and removes it.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    // Messages
+
+    fn handle_body(&mut self, sender: NodeId, from: SocketAddr, body: Body, now: Instant) {
+        match body {
+            Body::Heartbeat => {}
+            Body::Ping { description, relay_to } => {
+                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
+                // A node that sends but does not receive stays dead. Only an ack proves both directions.
+                if !self.peers.dead().contains(&sender) {
+                    self.handle_description(description, from, now);
+                }
+            }
+            Body::Ack { description, relay_to } => {
+                if let Some(observer) = relay_to {
+                    let body = Body::IndirectAck { description: description.clone(), address: from };
+                    self.send(vec![observer], body);
+                }
+                self.handle_description(description, from, now);
+            }
+            Body::IndirectAck { description, address } => self.handle_description(description, address, now),
+            Body::PingRequest { target, address, round } => {
+                let peer = self.peers.get(target);
+                let liveness = peer.and_then(Peer::liveness);
+                let address = peer.and_then(|peer| peer.address).unwrap_or(address);
+                self.send(vec![from], Body::Nack { target, round, liveness });
+                self.send(
+                    vec![address],
+                    Body::Ping { description: self.local.clone(), relay_to: Some(from) },
+                );
+            }
+            Body::Nack { target, round, liveness } => {
+                if let Some(probe) = self.probes.get_mut(&target) {
+                    probe.handle_witness(round);
+                    if let Some(verdict) = liveness.filter(|liveness| liveness.is_dead()) {
+                        probe.handle_opinion(verdict);
+                    }
+                }
+            }
+            Body::Alert { target, verdict } => {
+                if verdict.is_dead() && self.peers.get(target).is_some_and(|peer| !peer.is_dead()) {
+                    let is_new = !self.probes.contains_key(&target);
+                    self.probes.entry(target).or_insert_with(Probe::new).handle_alert(verdict);
+                    if is_new {
+                        self.send_pings(target);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Handles the description of a living node.
+    fn handle_description(&mut self, description: Description, address: SocketAddr, now: Instant) {
+        let id = NodeId::of(description.node.name());
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        peer.address.get_or_insert(address);
+        peer.outlives_daemon = description.outlives_daemon;
+        self.has_revival |= peer.is_dead();
+        self.observe(id, Liveness::Alive, description.version(), Some(description.node));
+        self.handle_answer(id, now);
+    }
+
+    /// Ends the suspicion of a living peer.
+    fn handle_answer(&mut self, id: NodeId, now: Instant) {
+        self.probes.remove(&id);
+        self.unprobed.remove(&id);
+        if self.watched.is_some_and(|(watched, _)| watched == id) {
+            self.watch(id, now);
+        }
+    }
+
+    fn observe(&mut self, id: NodeId, liveness: Liveness, version: u64, node: Option<Node>) {
+        if self.peers.set_liveness(id, liveness, version)
+            && let Some(peer) = self.peers.get(id)
+        {
+            self.outputs.push_back(Output::Observed(peer.name.clone(), Observation { liveness, node }));
+        }
+    }
+
+    // Probes
+
+    fn start_probe(&mut self, id: NodeId) {
+        if !self.probes.contains_key(&id) {
+            self.probes.insert(id, Probe::new());
+            self.send_pings(id);
+        }
+    }
+
+    /// Ends the current round of all probes, and starts the next one.
+    fn run_round(&mut self) {
+        let grace_rounds = GRACE_PERIOD.as_micros() / self.round_time().as_micros().max(1);
+        let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
+        for (body, copies) in std::mem::take(&mut self.broadcasts) {
+            self.send_copy(body, copies);
+        }
+        for id in self.probes.keys().copied().collect::<Vec<_>>() {
+            let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
+            probe.next_round();
+            let Some(liveness) = probe.result(peer, grace_rounds) else {
+                if peer.is_alive() && probe.take_widening() {
+                    self.probe_predecessors(id);
+                }
+                self.send_pings(id);
+                continue;
+            };
+            let is_alerting = peer.is_alive() && probe.is_alerting();
+            self.probes.remove(&id);
+            self.observe(id, liveness, 0, None);
+            if is_alerting {
+                self.broadcast(Body::Alert { target: id, verdict: liveness });
+            }
+        }
+        if std::mem::take(&mut self.has_revival) {
+            self.ping_once(&Vec::from_iter(self.peers.dead().iter().copied()));
+        }
+    }
+
+    fn probe_predecessors(&mut self, suspect: NodeId) {
+        let others = around(self.peers.alive(), suspect).rev().filter(|id| !self.probes.contains_key(id));
+        for id in others.take(WIDENING).collect::<Vec<_>>() {
+            self.start_probe(id);
+        }
+    }
+
+    /// Sends the messages of the current round of a probe.
+    fn send_pings(&mut self, id: NodeId) {
+        let witnesses = self.witnesses(id);
+        let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
+        let round = probe.round();
+        let mut destinations = peer.destinations(self.options.port, round);
+        let Some(&address) = destinations.first() else { return };
+        if peer.is_alive() && probe.needs_connection() {
+            self.outputs.push_back(Output::Connect(id, address));
+        }
+        if !probe.sends_pings() {
+            return;
+        }
+        if probe.needs_witnesses() {
+            if witnesses.is_empty() && peer.is_alive() {
+                // In a cluster of two, further direct pings replace the witnesses.
+                destinations.extend([address; WITNESSES]);
+                probe.handle_witness(round);
+            }
+            self.send(witnesses, Body::PingRequest { target: id, address, round });
+        }
+        self.send(destinations, Body::Ping { description: self.local.clone(), relay_to: None });
+    }
+
+    /// Returns the addresses of random living peers, other than the suspect.
+    fn witnesses(&mut self, suspect: NodeId) -> Vec<SocketAddr> {
+        let others = around(self.peers.alive(), NodeId(self.random.u64(..))).filter(|id| *id != suspect);
+        let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
+        self.random.shuffle(&mut candidates);
+        candidates.sort_by_key(|id| self.probes.contains_key(id));
+        candidates.iter().filter_map(|id| self.peers.get(*id)?.address).take(WITNESSES).collect()
+    }
+
+    // The ring
+
+    fn watch(&mut self, id: NodeId, now: Instant) {
+        self.watched = Some((id, now + HEARTBEAT_INTERVAL + self.round_time()));
+    }
+
+    fn send_heartbeat(&mut self) {
+        let successor = around(self.peers.alive(), self.id).next();
+        let address = successor.and_then(|id| self.peers.get(id)?.address);
+        self.send(address.into_iter().collect(), Body::Heartbeat);
+    }
+
+    /// Finds what heartbeats and alerts do not show: peers that answer again, and lost messages. Each step has a
+    /// constant number of messages.
+    fn repair(&mut self) {
+        let own = self.digest();
+        let other = self.received_digest.take().filter(|other| *other != own);
+        let disputed = other.and_then(|other| self.peers.ids().find(|id| own.differs_only_in(other, id.0)));
+        self.sweep_position = self.peers.next(self.sweep_position).unwrap_or(self.id);
+        let swept = self.peers.get(self.sweep_position);
+        let (is_alive, is_unanswered) =
+            (swept.is_some_and(Peer::is_alive), swept.and_then(Peer::liveness) == Some(Liveness::Unanswered));
+        // If the lists differ in several members, some may have no observer. They are probed in turn, as in SWIM.
+        if let Some(id) = disputed.or_else(|| (other.is_some() && is_alive).then_some(self.sweep_position)) {
+            self.start_probe(id);
+        }
+        let dead =
+            around(self.peers.dead(), self.dead_position).chain(self.peers.dead().first().copied()).next();
+        self.dead_position = dead.unwrap_or(self.id);
+        self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_unanswered.then_some(self.sweep_position))));
+    }
+
+    /// Follows a change of the ring, starts waiting probes, and schedules the next round.
+    fn finish(&mut self, now: Instant) {
+        let predecessor = around(self.peers.alive(), self.id).next_back();
+        match predecessor {
+            Some(id) if self.watched.is_some_and(|(watched, _)| watched == id) => {}
+            Some(id) => self.watch(id, now),
+            None => self.watched = None,
+        }
+        // Each node begins at its own position, so that nodes that start together ping different peers.
+        while self.probes.len() < PROBES_MAX {
+            let Some(id) = around(&self.unprobed, self.id).next() else { break };
+            self.unprobed.remove(&id);
+            self.start_probe(id);
+        }
+        if !self.probes.is_empty() || !self.broadcasts.is_empty() || self.has_revival {
+            let due = now + self.round_time();
+            self.round_at.get_or_insert(due);
+        }
+    }
+
+    fn round_time(&self) -> Duration {
+        self.options.timeout / ROUNDS
+    }
+
+    fn digest(&self) -> Digest {
+        let mut digest = self.peers.digest();
+        digest.replace(self.id.0, 0, self.version);
+        digest
+    }
+
+    // Sending
+
+    fn ping_once(&mut self, ids: &[NodeId]) {
+        let peers = ids.iter().filter_map(|id| self.peers.get(*id));
+        let destinations = peers.flat_map(|peer| peer.destinations(self.options.port, 0)).collect();
+        self.send(destinations, Body::Ping { description: self.local.clone(), relay_to: None });
+    }
+
+    fn broadcast(&mut self, body: Body) {
+        self.send_copy(body, BROADCAST_COPIES);
+    }
+
+    /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
+    fn send_copy(&mut self, body: Body, copies: u8) {
+        let addresses = self.peers.alive().iter().filter_map(|id| self.peers.get(*id)?.address).collect();
+        if copies > 1 {
+            self.broadcasts.push((body.clone(), copies - 1));
+        }
+        self.send(addresses, body);
+    }
+
+    fn send(&mut self, to: Vec<SocketAddr>, body: Body) {
+        if !to.is_empty() {
+            self.outputs
+                .push_back(Output::Send(to, Message { sender: self.id, digest: self.digest(), body }));
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Digest of the living members and their descriptions.
+
+use serde::{Deserialize, Serialize};
+
+/// Two sums over the living members, including the local node: of their versions, and of each version times its id.
+///
+/// If two digests differ in one member, the differences identify that member. This is the sketch for 1-sparse recovery
+/// in Cormode and Firmani, "A unifying framework for l0-sampling algorithms", modulo 2^64.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    versions: u64,
+    products: u64,
+}
+
+impl Digest {
+    /// Replaces the version of a member. A member that is not alive has the version 0.
+    pub(crate) fn replace(&mut self, id: u64, old: u64, new: u64) {
+        let change = new.wrapping_sub(old);
+        self.versions = self.versions.wrapping_add(change);
+        self.products = self.products.wrapping_add(change.wrapping_mul(id));
+    }
+
+    /// Whether this member is the only difference between two digests that are not equal.
+    pub(crate) fn differs_only_in(self, other: Self, id: u64) -> bool {
+        let change = self.versions.wrapping_sub(other.versions);
+        change.wrapping_mul(id) == self.products.wrapping_sub(other.products)
+    }
+}

@@ -1,0 +1,107 @@
+//! Messages between failure detectors.
+
+use std::net::SocketAddr;
+
+use cluster_core::{Liveness, Node, NodeName};
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+
+/// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NodeId(pub(crate) u64);
+
+/// Description of a node by its own daemon.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// Name, incarnation and attributes of the node, and whether it is leaving or failing.
+    #[serde(with = "record")]
+    pub node: Node,
+    /// Whether the application runs on while its daemon restarts. Then a stopped daemon has a grace period.
+    pub outlives_daemon: bool,
+}
+
+/// Message of one failure detector to another. [`Codec`](crate::Codec) encodes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    pub(crate) sender: NodeId,
+    pub(crate) digest: Digest,
+    pub(crate) body: Body,
+}
+
+/// New variants belong at the end, because their numbers are part of the datagram.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Body {
+    Heartbeat,
+    /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
+    Ping {
+        description: Description,
+        relay_to: Option<SocketAddr>,
+    },
+    /// Answer to a `Ping`. It is also sent to all members when the description changes.
+    Ack {
+        description: Description,
+        relay_to: Option<SocketAddr>,
+    },
+    /// Request to a witness to ping a suspect. The witness may not know the suspect, so it receives the address.
+    PingRequest {
+        target: NodeId,
+        address: SocketAddr,
+        round: u32,
+    },
+    /// Immediate reply of a witness, with its own opinion of the suspect.
+    Nack {
+        target: NodeId,
+        round: u32,
+        liveness: Option<Liveness>,
+    },
+    /// Answer of a suspect at `address`, passed on by a witness.
+    IndirectAck {
+        description: Description,
+        address: SocketAddr,
+    },
+    /// Verdict of the sender.
+    Alert {
+        target: NodeId,
+        verdict: Liveness,
+    },
+}
+
+impl NodeId {
+    pub(crate) fn of(name: &NodeName) -> Self {
+        Self(hash(name.as_str().as_bytes()))
+    }
+}
+
+impl Description {
+    /// Returns a number that changes with the description. It is never 0.
+    pub(crate) fn version(&self) -> u64 {
+        (hash(self.node.entry_bytes()) ^ hash(self.node.name().as_str().as_bytes()).rotate_left(1)) | 1
+    }
+}
+
+/// FNV-1a with the finalizer of `SplitMix64`, which spreads similar names over the ring. The hashers of `std` may
+/// change between versions of Rust.
+fn hash(bytes: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    let mut hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, step);
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
+}
+
+/// Serde format of a node: its name, and its encoded entries.
+mod record {
+    use cluster_core::{Node, NodeName};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+
+    pub(super) fn serialize<S: Serializer>(node: &Node, serializer: S) -> Result<S::Ok, S::Error> {
+        (node.name().as_str(), node.entry_bytes()).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Node, D::Error> {
+        let (name, entries) = <(String, Vec<u8>)>::deserialize(deserializer)?;
+        let name = NodeName::try_new(&name).map_err(D::Error::custom)?;
+        Node::from_entry_bytes(name, &entries).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,138 @@
+//! The other members: their addresses, their liveness, and the ring of the living ones.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    ops::Bound,
+};
+
+use cluster_core::{Liveness, NodeName};
+
+use crate::{digest::Digest, message::NodeId};
+
+/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several daemons can
+/// run on one machine. A probe tries one of them in each round.
+pub const PORTS: u16 = 16;
+
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) name: NodeName,
+    /// Addresses of the machine, according to the strategies.
+    pub(crate) hosts: Box<[IpAddr]>,
+    /// Address from which the daemon last answered.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) outlives_daemon: bool,
+    /// `None` until the first probe has ended.
+    liveness: Option<Liveness>,
+    /// Version of the description while the peer is alive, otherwise 0.
+    version: u64,
+}
+
+/// Invariant: `alive`, `dead` and `digest` agree with `all`.
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    all: BTreeMap<NodeId, Peer>,
+    alive: BTreeSet<NodeId>,
+    dead: BTreeSet<NodeId>,
+    digest: Digest,
+}
+
+impl Peer {
+    pub(crate) fn liveness(&self) -> Option<Liveness> {
+        self.liveness
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.liveness == Some(Liveness::Alive)
+    }
+
+    pub(crate) fn is_dead(&self) -> bool {
+        self.liveness.is_some_and(Liveness::is_dead)
+    }
+
+    /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by now.
+    pub(crate) fn destinations(&self, first_port: u16, round: u32) -> Vec<SocketAddr> {
+        let mut destinations = Vec::from_iter(self.address);
+        let offset = u16::try_from(round % u32::from(PORTS)).unwrap_or_default();
+        for host in self.hosts.iter().filter(|_| !self.is_alive()) {
+            for port in [first_port, first_port.saturating_add(offset)] {
+                if !destinations.contains(&(*host, port).into()) {
+                    destinations.push((*host, port).into());
+                }
+            }
+        }
+        destinations
+    }
+}
+
+impl Peers {
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Peer> {
+        self.all.get(&id)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
+        self.all.get_mut(&id)
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.all.keys().copied()
+    }
+
+    pub(crate) fn alive(&self) -> &BTreeSet<NodeId> {
+        &self.alive
+    }
+
+    pub(crate) fn dead(&self) -> &BTreeSet<NodeId> {
+        &self.dead
+    }
+
+    pub(crate) fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    /// Returns the peer that follows an id, whatever its liveness.
+    pub(crate) fn next(&self, id: NodeId) -> Option<NodeId> {
+        let mut later = self.all.range((Bound::Excluded(id), Bound::Unbounded));
+        later.next().or_else(|| self.all.first_key_value()).map(|(id, _)| *id)
+    }
+
+    /// Returns a peer, which is added if it is new.
+    pub(crate) fn entry(&mut self, id: NodeId, name: &NodeName) -> &mut Peer {
+        self.all.entry(id).or_insert_with(|| Peer {
+            name: name.clone(),
+            hosts: Box::default(),
+            address: None,
+            outlives_daemon: false,
+            liveness: None,
+            version: 0,
+        })
+    }
+
+    pub(crate) fn remove(&mut self, id: NodeId) {
+        self.set_liveness(id, Liveness::Unanswered, 0);
+        self.all.remove(&id);
+    }
+
+    /// Sets the liveness of a peer, and the version of its description if it is alive. Returns whether either changed.
+    pub(crate) fn set_liveness(&mut self, id: NodeId, liveness: Liveness, version: u64) -> bool {
+        let Some(peer) = self.all.get_mut(&id) else { return false };
+        if (peer.liveness, peer.version) == (Some(liveness), version) {
+            return false;
+        }
+        self.digest.replace(id.0, peer.version, version);
+        (peer.liveness, peer.version) = (Some(liveness), version);
+        for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {
+            if is_in {
+                set.insert(id);
+            } else {
+                set.remove(&id);
+            }
+        }
+        true
+    }
+}
+
+/// Returns the ids of a ring, from the successor of `id` to its predecessor. If `id` is in the ring, it is left out.
+pub(crate) fn around(ring: &BTreeSet<NodeId>, id: NodeId) -> impl DoubleEndedIterator<Item = NodeId> {
+    ring.range((Bound::Excluded(id), Bound::Unbounded)).chain(ring.range(..id)).copied()
+}

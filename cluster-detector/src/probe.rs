@@ -1,0 +1,134 @@
+//! Probe of one peer: the evidence so far, and the verdict that it allows.
+//!
+//! All limits are numbers of rounds. A round lasts until the observer runs again, so its own pauses do not count.
+
+use cluster_core::Liveness;
+
+use crate::peers::Peer;
+
+/// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails with a
+/// probability of 0.29. So a living node is found dead in about one of 10^8 probes.
+pub(crate) const ROUNDS: u32 = 16;
+/// First rounds, which have no witnesses. A late heartbeat is usually a single lost packet.
+const DIRECT_ROUNDS: u32 = 2;
+/// Witnessed rounds in which a receiver verifies an alert.
+const VERIFICATION_ROUNDS: u32 = 2;
+/// Witnessed rounds after which the predecessors of a suspect are probed too, because the suspect was their observer.
+const WIDENING_ROUNDS: u32 = 4;
+/// Distance between TCP attempts. After `2 * ROUNDS`, it is also the distance between pings.
+const SPARSE_ROUNDS: u32 = 4;
+
+/// Result of a TCP connection to the port of a suspect. Any result shows that its machine runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortState {
+    /// The kernel accepted the connection: the daemon exists.
+    Open,
+    /// The kernel refused the connection: the daemon has ended.
+    Closed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Probe {
+    /// Number of the current round, from 0.
+    round: u32,
+    /// Number of rounds in which a witness has replied, and the last of them.
+    witnessed: u32,
+    last_witnessed: Option<u32>,
+    /// Value of `witnessed` that allows a verdict.
+    required: u32,
+    /// Verdict of another observer.
+    hearsay: Option<Liveness>,
+    port: Option<PortState>,
+    has_widened: bool,
+}
+
+impl Probe {
+    pub(crate) fn new() -> Self {
+        Self {
+            round: 0,
+            witnessed: 0,
+            last_witnessed: None,
+            required: ROUNDS - DIRECT_ROUNDS,
+            hearsay: None,
+            port: None,
+            has_widened: false,
+        }
+    }
+
+    // Evidence
+
+    /// Handles the reply of a witness. It may belong to an earlier round, if round trips are long.
+    pub(crate) fn handle_witness(&mut self, round: u32) {
+        if round <= self.round && self.last_witnessed < Some(round) {
+            self.last_witnessed = Some(round);
+            self.witnessed += 1;
+        }
+    }
+
+    /// Handles an alert. Its sender has done the long probe, so a short one is enough.
+    pub(crate) fn handle_alert(&mut self, verdict: Liveness) {
+        self.hearsay = Some(verdict);
+        self.required = self.required.min(self.witnessed + VERIFICATION_ROUNDS);
+    }
+
+    /// Handles the verdict of a witness. It may be out of date, so the probe is not shortened.
+    pub(crate) fn handle_opinion(&mut self, verdict: Liveness) {
+        self.hearsay = Some(verdict);
+    }
+
+    pub(crate) fn handle_port(&mut self, port: PortState) {
+        self.port = Some(port);
+    }
+
+    pub(crate) fn next_round(&mut self) {
+        self.round = self.round.saturating_add(1);
+    }
+
+    // Decisions
+
+    pub(crate) fn round(&self) -> u32 {
+        self.round
+    }
+
+    pub(crate) fn sends_pings(&self) -> bool {
+        self.round < 2 * ROUNDS || self.round.is_multiple_of(SPARSE_ROUNDS)
+    }
+
+    pub(crate) fn needs_witnesses(&self) -> bool {
+        self.round >= DIRECT_ROUNDS || self.hearsay.is_some()
+    }
+
+    pub(crate) fn needs_connection(&self) -> bool {
+        self.port.is_none() && self.hearsay.is_none() && self.round % SPARSE_ROUNDS == DIRECT_ROUNDS
+    }
+
+    /// Returns `true` once, when the suspicion is strong enough to probe further nodes.
+    pub(crate) fn take_widening(&mut self) -> bool {
+        let is_due = self.witnessed >= WIDENING_ROUNDS || self.round >= ROUNDS;
+        is_due && !std::mem::replace(&mut self.has_widened, true)
+    }
+
+    /// Whether the other members need the verdict. Without witnesses, the observer itself may be the cause.
+    pub(crate) fn is_alerting(&self) -> bool {
+        self.hearsay.is_none() && self.witnessed >= self.required
+    }
+
+    /// Returns the liveness of the peer, if the probe is over. `grace_rounds` is the longest probe.
+    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32) -> Option<Liveness> {
+        let is_witnessed = self.witnessed >= self.required;
+        if !peer.is_alive() {
+            // Only a peer that has answered can be found dead. An answer to another observer is enough.
+            let verdict = self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
+            let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
+            return verdict.or_else(|| (self.round >= ROUNDS).then_some(unchanged));
+        }
+        let (verdict, has_grace) = match (self.hearsay, self.port) {
+            (Some(verdict), _) => (verdict, false),
+            (None, None) => (Liveness::Unreachable, false),
+            (None, Some(PortState::Closed)) => (Liveness::Stopped, peer.outlives_daemon),
+            (None, Some(PortState::Open)) => (Liveness::Frozen, true),
+        };
+        // A last survivor has no witnesses, and decides after the grace period.
+        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some(verdict)
+    }
+}

@@ -1,0 +1,30 @@
+//! Options that select members.
+
+use clap::Args;
+use cluster_client::{FilterError, MemberFilter};
+
+// Without a doc comment, which would replace the description of the command.
+#[derive(Debug, Default, Args)]
+pub(super) struct FilterArgs {
+    /// Only members in this state, or in one of several: up,leaving
+    #[arg(long, value_name = "STATE")]
+    pub(super) state: Vec<String>,
+    /// Only the local node and the members of this topology
+    #[arg(long, value_name = "NAME")]
+    pub(super) topology: Option<String>,
+    /// Only members with this attribute; can be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(super) attribute: Vec<String>,
+}
+
+impl FilterArgs {
+    pub(super) fn parse(&self) -> Result<MemberFilter, FilterError> {
+        let mut filter = MemberFilter::default();
+        for (name, values) in
+            [("state", &*self.state), ("topology", self.topology.as_slice()), ("attribute", &self.attribute)]
+        {
+            values.iter().try_for_each(|value| filter.add(name, value))?;
+        }
+        Ok(filter)
+    }
+}

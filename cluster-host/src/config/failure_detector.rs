@@ -1,0 +1,82 @@
+//! `[failure_detector]`: the failure detector between the daemons.
+
+use std::{net::IpAddr, num::NonZeroU16, path::PathBuf, time::Duration};
+
+use cluster_core::Reason;
+use cluster_detector::PORTS;
+use cluster_sdk::{
+    ConfigDuration, Secret,
+    config::{ConfigError, OneOrMany, one_or_many},
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// Next to the port of Serf, and below the ports that kernels choose for outgoing connections.
+const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
+/// With less, a round of the probe would be shorter than the usual delays of a scheduler.
+const TIMEOUT_MIN: Duration = Duration::from_millis(200);
+const TIMEOUT_MAX: Duration = Duration::from_mins(10);
+/// Each unreadable datagram is tried with each secret.
+const SECRETS_MAX: usize = 8;
+
+/// `[failure_detector]`: the daemons watch each other, and report a dead machine within about a second.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct FailureDetectorConfig {
+    /// Secret of the cluster: a string, { file = "/run/secrets/cluster" } or { env = "SECRET" }. It is read again every
+    /// 5 s. To replace it, write a list: the first secret protects sent datagrams, and all of them are accepted. Default:
+    /// the Erlang cookie in `$HOME/.erlang.cookie`.
+    #[serde(deserialize_with = "one_or_many")]
+    #[schemars(with = "OneOrMany<Secret>")]
+    pub secret: Vec<Secret>,
+    /// Time for which a node may be unreachable before it is `down`. A longer time rides out longer network outages, and
+    /// delays each report by as much. Keep it above twice the round-trip time. A paused process has 4 s more.
+    pub timeout: ConfigDuration,
+    /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so that several
+    /// daemons can run on one machine.
+    pub port: NonZeroU16,
+    /// IP address to listen at. Default: all addresses of the machine.
+    pub bind: Option<IpAddr>,
+}
+
+impl Default for FailureDetectorConfig {
+    fn default() -> Self {
+        Self { secret: Vec::new(), timeout: ConfigDuration::from_millis(800), port: PORT_DEFAULT, bind: None }
+    }
+}
+
+impl FailureDetectorConfig {
+    /// Reads the secrets.
+    pub(crate) fn secrets(&self) -> Result<Vec<String>, Reason> {
+        let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
+        let cookie = [Secret::file(home.join(".erlang.cookie"))];
+        let (sources, help) = match self.secret.as_slice() {
+            [] => (
+                cookie.as_slice(),
+                "set `secret` in [failure_detector]; without it, the Erlang cookie is used",
+            ),
+            sources => (sources, "write the file, or set the variable"),
+        };
+        let secrets: Result<_, _> = sources.iter().map(Secret::reveal).collect();
+        secrets.map_err(|error| Reason::from_error(&error).with_help(help))
+    }
+
+    pub(super) fn errors(&self) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        if self.secret.len() > SECRETS_MAX {
+            let message = format!("has {} entries; write at most {SECRETS_MAX}", self.secret.len());
+            errors.push(ConfigError::new("secret", message));
+        }
+        if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&self.timeout.get()) {
+            errors
+                .push(ConfigError::new("timeout", format!("{} is not between 200ms and 10m", self.timeout)));
+        }
+        if self.port.checked_add(PORTS - 1).is_none() {
+            let message =
+                format!("must be at most {}, because the next ports may be used too", u16::MAX - PORTS + 1);
+            errors.push(ConfigError::new("port", message));
+        }
+        errors
+    }
+}

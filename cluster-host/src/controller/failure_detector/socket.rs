@@ -1,0 +1,83 @@
+//! Sockets of the failure detector: UDP for its messages, and TCP at the same port, which shows that the process exists.
+
+use std::{
+    io::{self, ErrorKind},
+    net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use cluster_detector::PORTS;
+use socket2::{Domain, Socket, Type};
+use tokio::net::{TcpListener, UdpSocket};
+
+/// Connections that the kernel accepts for a paused daemon.
+const BACKLOG: i32 = 1024;
+/// Requested size of the receive buffer. When a node starts, all members answer it at about the same time.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct Sockets {
+    pub(super) udp: UdpSocket,
+    pub(super) tcp: TcpListener,
+    pub(super) address: SocketAddr,
+    /// The UDP socket again, because tokio cannot send until it has seen a socket ready.
+    sender: net::UdpSocket,
+    spare: Option<net::UdpSocket>,
+}
+
+impl Sockets {
+    /// Listens at the first port that is free for both protocols. Without `ip`, it listens at all addresses.
+    pub(super) fn bind(ip: Option<IpAddr>, first_port: u16) -> io::Result<Self> {
+        let has_ipv6 = || net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
+        let ip = ip.unwrap_or_else(|| {
+            if has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+        });
+        let mut attempts =
+            (0..PORTS).map(|offset| Self::bind_at((ip, first_port.saturating_add(offset)).into()));
+        let is_in_use = |result: &io::Result<Self>| {
+            result.as_ref().is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+        };
+        attempts.find(|result| !is_in_use(result)).unwrap_or_else(|| Err(ErrorKind::AddrInUse.into()))
+    }
+
+    fn bind_at(address: SocketAddr) -> io::Result<Self> {
+        let udp = open(address, Type::DGRAM)?;
+        // The kernel uses its own limit if that is lower, or refuses the request.
+        drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
+        let tcp = open(address, Type::STREAM)?;
+        tcp.listen(BACKLOG)?;
+        let sender = udp.try_clone()?.into();
+        let (udp, tcp) = (UdpSocket::from_std(udp.into())?, TcpListener::from_std(tcp.into())?);
+        Ok(Self { udp, tcp, address, sender, spare: None })
+    }
+
+    /// Sends a datagram without waiting.
+    ///
+    /// Linux keeps datagrams for a dead neighbour in the send buffer until ARP gives up, after 3 s. Pings to a few dead
+    /// machines fill the buffer. Datagrams to living machines then use a spare socket.
+    pub(super) fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
+        let to = match (self.address, to) {
+            (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
+            _ => to,
+        };
+        for socket in [Some(&self.sender), self.spare.as_ref()].into_iter().flatten() {
+            match socket.send_to(datagram, to) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                result => return result.map(drop),
+            }
+        }
+        let spare = open((self.address.ip(), 0).into(), Type::DGRAM)?;
+        self.spare.insert(spare.into()).send_to(datagram, to).map(drop)
+    }
+}
+
+fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    // Closed connections of the previous start must not block the port. With UDP, the option would share the port.
+    socket.set_reuse_address(kind == Type::STREAM)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
+}

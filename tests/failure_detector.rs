@@ -1,0 +1,149 @@
+//! The failure detector between real daemons. `tests/simulation` covers loss, delay and large clusters.
+
+use std::{net::UdpSocket, slice};
+
+use rustix::process::Signal;
+
+use crate::{
+    host::{EPMD, Host, Launch, Plugins, outcome},
+    lab::{self, Lab},
+};
+
+const SECRET: &str = "[failure_detector]\nsecret = \"s\"";
+
+/// Starts a daemon with a fixed list of nodes on a machine of a lab. `more` follows the keys of `[node]`.
+fn start(lab: &Lab, machine: usize, plugins: &Plugins, (node, nodes): (&str, &[String]), more: &str) -> Host {
+    let config = format!(
+        "[topologies.t]\nstrategy = \"epmd\"\nconfig = {{ hosts = {nodes:?} }}\nconnect = \"none\"\n\
+         [node]\nname = \"{node}\"\n{more}\n"
+    );
+    let (plugins, starter) = (plugins.path().to_owned(), lab.starter(machine));
+    Host::start(Launch { config, plugins, starter, ..Launch::default() })
+}
+
+#[track_caller]
+fn wait_liveness(hosts: &[Host], node: &str, liveness: &str) {
+    for host in hosts {
+        let get = || host.try_get(&format!("/v1/members/{node}")).ok();
+        host.wait_for(liveness, || get().filter(|known| known["failure_detector"] == liveness));
+    }
+}
+
+#[track_caller]
+fn wait_state(hosts: &[Host], node: &str, state: &str, reason: &str) {
+    for host in hosts {
+        host.wait(&format!("{node} {state}: {reason}"), |view| {
+            view.state(node) == Some(state)
+                && view.members[node]["reason"].as_str().unwrap_or_default().contains(reason)
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_machine_without_power_is_down_until_it_answers_again() {
+    lab::run(3, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let mut hosts: Vec<_> =
+            lab.all().map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET)).collect();
+        wait_liveness(&hosts[..2], &nodes[2], "alive");
+        lab.filter(3, "drop");
+        hosts[2].kill();
+        wait_state(&hosts[..2], &nodes[2], "down", "cannot reach its machine");
+
+        // The verdict survives a restart of an observer.
+        hosts[0].kill();
+        hosts[0].restart_with_state();
+        wait_liveness(&hosts[..1], &nodes[2], "unreachable");
+        assert_eq!(hosts[0].view().events_of("node_up", &nodes[2]).count(), 0);
+
+        lab.filter(3, "");
+        hosts[2].restart();
+        hosts.iter().for_each(|host| host.wait_up(&nodes));
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
+    lab::run(1, |lab| {
+        let plugins = Plugins::with(&[EPMD]);
+        let nodes = ["a@localhost", "b@127.0.0.1", "c@127.0.0.1", "d@127.0.0.1"].map(str::to_owned);
+        let hosts = nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
+        wait_liveness(&hosts[1..], &nodes[0], "alive");
+        nodes[1..].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));
+        hosts[3].signal(Signal::STOP);
+        wait_state(&hosts[..3], &nodes[3], "down", "its daemon does not answer");
+        hosts[3].signal(Signal::CONT);
+        wait_state(&hosts[..3], &nodes[3], "up", "");
+        hosts[3].kill();
+        wait_state(&hosts[..3], &nodes[3], "down", "its daemon has ended");
+        hosts[2].terminate();
+        wait_state(&hosts[..2], &nodes[2], "down", "its daemon has ended");
+        let view = hosts[0].view();
+        assert_eq!(
+            view.events_of("node_down", &nodes[2]).last().unwrap()["member"]["state"],
+            "leaving",
+            "{view}"
+        );
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_node_with_another_secret_stays_up_and_is_explained() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let first = start(lab, 1, &plugins, (&nodes[0], &nodes), SECRET);
+        let second = start(lab, 2, &plugins, (&nodes[1], &nodes), "[failure_detector]\nsecret = \"other\"");
+        wait_liveness(slice::from_ref(&first), &nodes[1], "unanswered");
+        let sender = lab.within(2, || UdpSocket::bind("0.0.0.0:0").unwrap());
+        sender.send_to(b"junk", (lab.address(1), 7950)).unwrap();
+        let is_counted =
+            |line: &str| line.contains(r#"datagrams_total{result="unreadable"}"#) && !line.ends_with(" 0");
+        first.wait_for("the counter", || {
+            first.client().get("/metrics").unwrap().body().lines().any(is_counted).then_some(())
+        });
+        let (config, plugins) = (first.config_file(), plugins.path().display());
+        for command in [
+            format!("explain {}", nodes[1]),
+            format!("doctor --config {} --plugins {plugins}", config.display()),
+        ] {
+            let (_, text, _) = outcome(&first.cli(&command));
+            assert!(
+                text.contains("has never answered the failure detector") && text.contains("same secret"),
+                "{text}"
+            );
+        }
+        first.wait_up(&nodes);
+
+        // A list of secrets takes effect with a reload.
+        let config = std::fs::read_to_string(second.config_file()).unwrap();
+        std::fs::write(second.config_file(), config.replace("\"other\"", "[\"s\", \"other\"]")).unwrap();
+        wait_liveness(slice::from_ref(&first), &nodes[1], "alive");
+        assert_eq!(first.view().count("node_down"), 0);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn attributes_and_draining_reach_the_nodes_of_a_fixed_list() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let more = format!("attributes = {{ zone = \"a\" }}\n{SECRET}");
+        let [first, second] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), &more));
+        second.wait_up(&nodes);
+        assert_eq!(
+            outcome(&second.cli("attributes role=api --remove zone")),
+            (Some(0), "role=api\n".into(), String::new())
+        );
+        let expected = serde_json::json!({ "role": "api" });
+        first.wait("the attributes", |view| {
+            view.members.get(&nodes[1]).is_some_and(|it| it["attributes"] == expected)
+        });
+        second.cli("drain");
+        wait_state(slice::from_ref(&first), &nodes[1], "leaving", "");
+        second.cli("drain --cancel");
+        first.wait_up(&nodes);
+    });
+}

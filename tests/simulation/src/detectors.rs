@@ -1,0 +1,297 @@
+//! Failure detectors alone, with fixed member lists. Without memberships and encryption, thousands fit in one process.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use cluster_core::{Liveness, Node, NodeName};
+use cluster_detector::{Description, Detector, Message, NodeId, Options, Output, PortState};
+
+const PORT: u16 = 7950;
+const FIRST_ADDRESS: u32 = 0x0a00_0000;
+
+/// State of a machine and its daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Machine {
+    /// The daemon runs.
+    Running,
+    /// The daemon is paused. The kernel accepts connections, and keeps datagrams.
+    Frozen,
+    /// The daemon has ended. The kernel refuses connections.
+    Killed,
+    /// The machine has no power.
+    Off,
+}
+
+/// Change of what one detector reports about another node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// Time since the start.
+    pub at: Duration,
+    /// Number of the node that reports.
+    pub observer: usize,
+    /// Number of the node that it reports about.
+    pub subject: usize,
+    /// New liveness.
+    pub liveness: Liveness,
+}
+
+/// Detectors and their network.
+#[derive(Debug)]
+pub struct Detectors {
+    /// Probability that a packet is lost.
+    pub loss: f64,
+    /// Shortest delay of a packet, and its random addition.
+    pub delay: (Duration, Duration),
+    /// Senders and receivers between which all packets are lost.
+    pub blocked: BTreeSet<(usize, usize)>,
+    /// Reports since the cluster has formed.
+    pub findings: Vec<Finding>,
+    /// Number of datagrams that were sent.
+    pub sent: u64,
+    timeout: Duration,
+    /// Whether all findings are recorded. While the cluster forms, there is one for each pair of nodes.
+    is_formed: bool,
+    nodes: Vec<Simulated>,
+    origin: Instant,
+    now: Duration,
+    planned: BTreeMap<(Duration, u64), (usize, Input)>,
+    planned_count: u64,
+    random: fastrand::Rng,
+}
+
+#[derive(Debug)]
+struct Simulated {
+    name: NodeName,
+    detector: Detector,
+    machine: Machine,
+    /// Inputs that wait while the daemon is frozen.
+    waiting: Vec<Input>,
+    due: Option<Duration>,
+}
+
+#[derive(Debug)]
+enum Input {
+    Message(usize, Message),
+    Port(NodeId, PortState),
+    Timeout,
+}
+
+impl Detectors {
+    /// Creates a cluster with the default time-out in which each node knows all others, and has received their answers.
+    #[must_use]
+    pub fn new(seed: u64, count: usize) -> Self {
+        Self::with(seed, count, Duration::from_millis(800), |_, _| true)
+    }
+
+    /// Creates a cluster in which the first node of a pair has the second as a member if `knows` returns `true`.
+    #[must_use]
+    #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
+    pub fn with(seed: u64, count: usize, timeout: Duration, knows: impl Fn(usize, usize) -> bool) -> Self {
+        let mut cluster = Self {
+            loss: 0.0,
+            delay: (Duration::from_micros(100), Duration::from_micros(400)),
+            blocked: BTreeSet::new(),
+            findings: Vec::new(),
+            sent: 0,
+            timeout,
+            is_formed: false,
+            nodes: Vec::new(),
+            origin: Instant::now(),
+            now: Duration::ZERO,
+            planned: BTreeMap::new(),
+            planned_count: 0,
+            random: fastrand::Rng::with_seed(seed),
+        };
+        // Each node joins the earlier ones. The delays spread the heartbeats over their interval.
+        for new in 0..count {
+            let name = NodeName::try_new(&format!("s{seed}@{new}")).unwrap_or_else(|error| panic!("{error}"));
+            let detector = cluster.detector(&name);
+            cluster.nodes.push(Simulated {
+                name,
+                detector,
+                machine: Machine::Running,
+                waiting: Vec::new(),
+                due: None,
+            });
+            for old in 0..new {
+                [(new, old), (old, new)]
+                    .into_iter()
+                    .filter(|(a, b)| knows(*a, *b))
+                    .for_each(|(a, b)| cluster.introduce(a, b));
+            }
+            cluster.follow(new);
+            let delay = Duration::from_millis(cluster.random.u64(1..20));
+            cluster.run_for(delay);
+        }
+        cluster.run_for(Duration::from_secs(3));
+        (cluster.is_formed, cluster.sent) = (true, 0);
+        cluster
+    }
+
+    fn detector(&mut self, name: &NodeName) -> Detector {
+        let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
+        Detector::new(
+            options,
+            Description { node: Node::new(name.clone()), outlives_daemon: false },
+            self.origin + self.now,
+        )
+    }
+
+    fn introduce(&mut self, node: usize, member: usize) {
+        let name = self.nodes[member].name.clone();
+        self.nodes[node].detector.set_member(&name, &[address(member).ip()], self.origin + self.now);
+        self.follow(node);
+    }
+
+    /// Changes the state of a machine. A daemon that had ended starts again, and knows all nodes.
+    pub fn set(&mut self, node: usize, machine: Machine) {
+        let before = std::mem::replace(&mut self.nodes[node].machine, machine);
+        let waiting = std::mem::take(&mut self.nodes[node].waiting);
+        if machine != Machine::Running {
+            return;
+        }
+        if before != Machine::Frozen {
+            self.nodes[node].detector = self.detector(&self.nodes[node].name.clone());
+            (0..self.nodes.len()).for_each(|member| self.introduce(node, member));
+        }
+        for input in waiting.into_iter().chain([Input::Timeout]) {
+            self.plan(Duration::ZERO, node, input);
+        }
+    }
+
+    /// Changes the description of a node.
+    pub fn describe(&mut self, node: usize, value: &str, outlives_daemon: bool) {
+        let described = Node::new(self.nodes[node].name.clone()).attribute("key", value);
+        self.nodes[node]
+            .detector
+            .set_local(Description { node: described, outlives_daemon }, self.origin + self.now);
+        self.follow(node);
+    }
+
+    /// Drops all packets between these nodes and the others.
+    pub fn cut_off(&mut self, nodes: std::ops::Range<usize>) {
+        for other in (0..self.nodes.len()).filter(|other| !nodes.contains(other)) {
+            self.blocked.extend(nodes.clone().flat_map(|node| [(node, other), (other, node)]));
+        }
+    }
+
+    /// Whether one detector has another node as alive.
+    #[must_use]
+    pub fn sees(&self, observer: usize, subject: usize) -> bool {
+        self.nodes[observer].detector.is_alive(&self.nodes[subject].name)
+    }
+
+    /// Whether each running detector has exactly the other running nodes as alive.
+    #[must_use]
+    pub fn agrees(&self) -> bool {
+        let runs = |node: usize| self.nodes[node].machine == Machine::Running;
+        let all = || 0..self.nodes.len();
+        all().filter(|a| runs(*a)).all(|a| all().all(|b| a == b || self.sees(a, b) == runs(b)))
+    }
+
+    /// Continues until a condition is true, and returns how long that took.
+    ///
+    /// # Panics
+    /// If it takes longer than the limit.
+    #[track_caller]
+    pub fn run_until(&mut self, limit: Duration, is_over: impl Fn(&Self) -> bool) -> Duration {
+        let began = self.now;
+        while !is_over(self) {
+            assert!(self.now - began < limit, "not within {limit:?}; {} findings", self.findings.len());
+            self.run_for(Duration::from_millis(20));
+        }
+        self.now - began
+    }
+
+    /// Continues for a while.
+    pub fn run_for(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        while let Some(entry) = self.planned.first_entry().filter(|entry| entry.key().0 <= end) {
+            let ((at, _), (number, input)) = entry.remove_entry();
+            self.now = at;
+            let (node, now) = (&mut self.nodes[number], self.origin + at);
+            if matches!(input, Input::Timeout) {
+                node.due.take_if(|due| *due <= at);
+            }
+            match (node.machine, input) {
+                (Machine::Running, Input::Message(from, message)) => {
+                    node.detector.handle_message(address(from), message, now)
+                }
+                (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
+                (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
+                (Machine::Frozen, input @ Input::Message(..)) => node.waiting.push(input),
+                _ => {}
+            }
+            if node.machine == Machine::Running {
+                self.follow(number);
+            }
+        }
+        self.now = end;
+    }
+
+    fn follow(&mut self, node: usize) {
+        while let Some(output) = self.nodes[node].detector.poll_output() {
+            match output {
+                Output::Send(destinations, message) => {
+                    for to in destinations {
+                        self.sent += 1;
+                        if let Some(delay) = self.transmit(node, number(to)).filter(|_| to.port() == PORT) {
+                            self.plan(delay, number(to), Input::Message(node, message.clone()));
+                        }
+                    }
+                }
+                Output::Connect(id, to) => {
+                    let port = match self.nodes[number(to)].machine {
+                        Machine::Running | Machine::Frozen => PortState::Open,
+                        Machine::Killed => PortState::Closed,
+                        Machine::Off => continue,
+                    };
+                    if let Some((there, back)) =
+                        self.transmit(node, number(to)).zip(self.transmit(number(to), node))
+                    {
+                        self.plan(there + back, node, Input::Port(id, port));
+                    }
+                }
+                Output::Observed(name, observation) if self.is_formed => {
+                    let subject = name.host().parse().unwrap_or_default();
+                    self.findings.push(Finding {
+                        at: self.now,
+                        observer: node,
+                        subject,
+                        liveness: observation.liveness,
+                    });
+                }
+                Output::Observed(..) => {}
+            }
+        }
+        let due =
+            self.nodes[node].detector.poll_timeout().saturating_duration_since(self.origin).max(self.now);
+        if self.nodes[node].due.is_none_or(|planned| due < planned) {
+            self.nodes[node].due = Some(due);
+            self.plan(due - self.now, node, Input::Timeout);
+        }
+    }
+
+    /// Returns the delay of a packet, or `None` if it is lost.
+    fn transmit(&mut self, from: usize, to: usize) -> Option<Duration> {
+        let is_lost = self.blocked.contains(&(from, to)) || self.random.f64() < self.loss;
+        (!is_lost).then(|| self.delay.0 + self.delay.1.mul_f64(self.random.f64()))
+    }
+
+    fn plan(&mut self, wait: Duration, node: usize, input: Input) {
+        self.planned_count += 1;
+        self.planned.insert((self.now + wait, self.planned_count), (node, input));
+    }
+}
+
+fn address(node: usize) -> SocketAddr {
+    (Ipv4Addr::from(FIRST_ADDRESS + u32::try_from(node).unwrap_or_default()), PORT).into()
+}
+
+fn number(address: SocketAddr) -> usize {
+    let IpAddr::V4(ip) = address.ip() else { panic!("all nodes have IPv4 addresses") };
+    (u32::from(ip) - FIRST_ADDRESS) as usize
+}

@@ -1,0 +1,265 @@
+//! The failure detector under single faults. The limits are those of `docs/failure-detector.md`.
+#![cfg(test)]
+
+use std::time::Duration;
+
+use cluster_core::Liveness;
+use simulation::{Detectors, Machine};
+
+const SEEDS: std::ops::Range<u64> = 0..5;
+/// Heartbeat interval, time-out and verification.
+const DETECTION_MAX: Duration = ms(1_500);
+/// The same, and the grace period.
+const GRACE_MAX: Duration = ms(5_500);
+
+const fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+fn verdicts(cluster: &Detectors) -> Vec<(usize, Liveness)> {
+    let dead = cluster.findings.iter().filter(|finding| finding.liveness.is_dead());
+    let mut verdicts: Vec<_> = dead.map(|finding| (finding.subject, finding.liveness)).collect();
+    verdicts.dedup();
+    verdicts
+}
+
+fn clusters(sizes: &[usize]) -> impl Iterator<Item = Detectors> {
+    sizes.iter().flat_map(|size| SEEDS.map(|seed| Detectors::new(seed, *size)))
+}
+
+#[test]
+fn all_nodes_report_a_death_with_its_kind_and_the_return() {
+    for (machine, liveness, limit) in [
+        (Machine::Off, Liveness::Unreachable, DETECTION_MAX),
+        (Machine::Killed, Liveness::Stopped, DETECTION_MAX),
+        (Machine::Frozen, Liveness::Frozen, GRACE_MAX),
+    ] {
+        for mut cluster in clusters(&[2, 3, 20]) {
+            cluster.set(1, machine);
+            cluster.run_until(limit, Detectors::agrees);
+            cluster.run_for(ms(5_000));
+            cluster.set(1, Machine::Running);
+            cluster.run_until(ms(100), Detectors::agrees);
+            assert_eq!(verdicts(&cluster), [(1, liveness)]);
+        }
+    }
+}
+
+#[test]
+fn each_node_sends_two_datagrams_per_second_at_rest() {
+    for size in [2, 50] {
+        let mut cluster = Detectors::new(1, size);
+        cluster.run_for(ms(10_000));
+        assert_eq!(cluster.sent, 20 * size as u64);
+    }
+}
+
+#[test]
+fn loss_of_30_percent_causes_no_verdict() {
+    for mut cluster in clusters(&[2, 3, 10]) {
+        cluster.loss = 0.3;
+        cluster.run_for(ms(300_000));
+        assert_eq!(cluster.findings, []);
+    }
+}
+
+#[test]
+fn a_broken_link_causes_no_verdict() {
+    // In a ring of three, all nodes are neighbours.
+    for mut cluster in clusters(&[3]) {
+        cluster.blocked.extend([(0, 1), (1, 0)]);
+        cluster.run_for(ms(60_000));
+        assert_eq!(cluster.findings, []);
+    }
+}
+
+#[test]
+fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_verdict() {
+    for mut cluster in clusters(&[2, 10]) {
+        // The waits move the faults through the heartbeat interval.
+        for _ in 0..10 {
+            cluster.set(0, Machine::Frozen);
+            cluster.run_for(ms(3_000));
+            cluster.set(0, Machine::Running);
+            cluster.run_for(ms(1_030));
+            cluster.cut_off(1..2);
+            cluster.run_for(ms(500));
+            cluster.blocked.clear();
+            cluster.run_for(ms(1_020));
+        }
+        assert_eq!(cluster.findings, []);
+    }
+}
+
+#[test]
+fn an_outage_of_three_seconds_is_reported_unless_the_timeout_is_longer() {
+    for (timeout, expected) in [(800, vec![(0, Liveness::Unreachable)]), (3_500, vec![])] {
+        let mut cluster = Detectors::with(1, 10, ms(timeout), |_, _| true);
+        cluster.cut_off(0..1);
+        cluster.run_for(ms(3_000));
+        cluster.blocked.clear();
+        cluster.run_until(ms(1_000), Detectors::agrees);
+        cluster.run_for(ms(10_000));
+        assert_eq!(verdicts(&cluster), expected, "the node that was cut off accuses no other");
+    }
+}
+
+#[test]
+fn an_observer_that_was_frozen_for_a_minute_accuses_no_node() {
+    for mut cluster in clusters(&[2, 10]) {
+        cluster.set(0, Machine::Frozen);
+        cluster.run_for(ms(60_000));
+        cluster.set(0, Machine::Running);
+        cluster.run_for(ms(10_000));
+        assert_eq!((verdicts(&cluster), cluster.agrees()), (vec![(0, Liveness::Frozen)], true));
+    }
+}
+
+#[test]
+fn a_daemon_next_to_a_checked_application_has_time_to_restart() {
+    for mut cluster in clusters(&[2, 10]) {
+        cluster.describe(0, "", true);
+        cluster.run_for(ms(1_000));
+        cluster.set(0, Machine::Killed);
+        cluster.run_for(ms(4_000));
+        assert_eq!(verdicts(&cluster), []);
+        cluster.run_until(GRACE_MAX - ms(4_000), Detectors::agrees);
+    }
+}
+
+#[test]
+fn a_last_survivor_reports_all_others() {
+    for (seed, size) in SEEDS.flat_map(|seed| [(seed, 3), (seed, 30)]) {
+        let mut cluster = Detectors::new(seed, size);
+        (1..size).for_each(|node| cluster.set(node, Machine::Off));
+        cluster.run_until(ms(10_000), Detectors::agrees);
+    }
+}
+
+#[test]
+fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
+    for mut cluster in clusters(&[30]) {
+        cluster.cut_off(0..15);
+        let is_split = |cluster: &Detectors| {
+            (0..15).all(|a| (15..30).all(|b| !cluster.sees(a, b) && !cluster.sees(b, a)))
+        };
+        cluster.run_until(ms(4_000), is_split);
+        cluster.run_for(ms(20_000));
+        cluster.blocked.clear();
+        cluster.run_until(ms(1_000), Detectors::agrees);
+        let mut dead = cluster.findings.iter().filter(|finding| finding.liveness.is_dead());
+        assert!(dead.all(|finding| (finding.observer < 15) != (finding.subject < 15)));
+    }
+}
+
+#[test]
+fn a_lost_verdict_and_a_lost_description_are_repaired() {
+    for seed in SEEDS {
+        let mut cluster = Detectors::new(seed, 50);
+        let deafen =
+            |cluster: &mut Detectors, node| cluster.blocked.extend((0..50).map(|other| (other, node)));
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(800));
+        deafen(&mut cluster, 7);
+        cluster.run_for(ms(650));
+        cluster.blocked.clear();
+        assert!(cluster.sees(7, 0));
+        cluster.run_until(ms(2_000), Detectors::agrees);
+
+        cluster.findings.clear();
+        deafen(&mut cluster, 7);
+        cluster.describe(1, "new", false);
+        cluster.run_for(ms(200));
+        cluster.blocked.clear();
+        assert_eq!(cluster.findings.len(), 47);
+        cluster.run_until(ms(1_500), |cluster| cluster.findings.len() == 48);
+    }
+}
+
+#[test]
+fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
+    for seed in SEEDS {
+        // Each list lacks a different third of the nodes.
+        let knows = |a: usize, b: usize| (a * 7 + b * b) % 3 != 0;
+        let mut cluster = Detectors::with(seed, 12, ms(800), knows);
+        cluster.run_for(ms(20_000));
+        assert_eq!(cluster.findings, []);
+        for dead in 0..4 {
+            assert!((4..12).all(|node| cluster.sees(node, dead) == knows(node, dead)));
+            cluster.set(dead, Machine::Off);
+            cluster.run_until(ms(8_000), |cluster| (4..12).all(|node| !cluster.sees(node, dead)));
+        }
+    }
+}
+
+#[test]
+fn round_trips_of_200_ms_cause_no_verdict_and_delay_one_by_a_few_trips() {
+    for mut cluster in clusters(&[2, 10]) {
+        (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
+        cluster.run_for(ms(120_000));
+        assert_eq!(cluster.findings, []);
+        cluster.set(0, Machine::Off);
+        cluster.run_until(DETECTION_MAX + ms(800), Detectors::agrees);
+    }
+}
+
+#[test]
+fn a_node_that_only_sends_stays_dead() {
+    for mut cluster in clusters(&[10]) {
+        cluster.blocked.extend((1..10).map(|other| (other, 0)));
+        cluster.run_for(ms(120_000));
+        let of_others = cluster.findings.iter().filter(|finding| finding.observer != 0);
+        assert_eq!(
+            of_others.map(|finding| (finding.subject, finding.liveness)).collect::<Vec<_>>(),
+            [(0, Liveness::Unreachable); 9]
+        );
+    }
+}
+
+#[test]
+fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
+    for (size, expected) in [(2, Liveness::Unanswered), (5, Liveness::Unreachable)] {
+        let mut cluster = Detectors::new(1, size);
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(3_000));
+        cluster.findings.clear();
+        cluster.set(1, Machine::Killed);
+        cluster.set(1, Machine::Running);
+        cluster.run_for(ms(10_000));
+        let about_dead = cluster.findings.iter().filter(|finding| finding.subject == 0);
+        assert_eq!(about_dead.map(|finding| finding.liveness).collect::<Vec<_>>(), [expected]);
+    }
+}
+
+/// Prints the figures of `docs/failure-detector.md`. 5,000 nodes need 6 GiB of memory.
+#[test]
+#[ignore = "make sim"]
+fn time_and_traffic_do_not_grow_with_thousands_of_nodes() {
+    for size in [100_u32, 1_000, 5_000] {
+        let mut cluster = Detectors::new(1, size as usize);
+        let per_node = |cluster: &mut Detectors| std::mem::take(&mut cluster.sent) as f64 / f64::from(size);
+        cluster.delay = (ms(1), ms(4));
+        cluster.run_for(ms(10_000));
+        let at_rest = per_node(&mut cluster) / 10.0;
+        let mut times = Vec::new();
+        for dead in 0..5 {
+            cluster.findings.clear();
+            cluster.set(dead, Machine::Off);
+            times.push(
+                cluster
+                    .run_until(DETECTION_MAX, |cluster| cluster.findings.len() + dead + 1 == size as usize),
+            );
+        }
+        let per_death = per_node(&mut cluster) / 5.0;
+        (cluster.loss, cluster.findings) = (0.3, Vec::new());
+        cluster.run_for(ms(30_000));
+        let under_loss = per_node(&mut cluster) / 30.0;
+        times.sort_unstable();
+        println!(
+            "{size} nodes: all report a power loss after {:?} (median), with {per_death:.0} datagrams per node; \
+             {at_rest:.1} datagrams per node and second at rest, {under_loss:.1} at 30 % loss",
+            times[2]
+        );
+        assert_eq!((at_rest, cluster.findings), (2.0, vec![]));
+    }
+}
