@@ -1,7 +1,7 @@
 //! Tools for benchmarks that compare `cluster-host` with another program.
 //!
 //! Both are measured alternately in several rounds, so that other load on the machine affects both. The median of the
-//! rounds is the result. Each benchmark is a binary: `cargo run --profile bench -p benches --bin fanout`. Its exit code
+//! rounds is the result. Each benchmark is a binary: `cargo run --profile bench -p benches --bin sse`. Its exit code
 //! is 1 if a goal is missed.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
@@ -31,30 +31,13 @@ pub fn pause(time: Duration) {
     thread::sleep(time);
 }
 
-/// Returns the CPU time that this thread has used. Other processes do not affect it.
-#[must_use]
-pub fn thread_cpu() -> Duration {
-    now(ClockId::ThreadCPUTime)
-}
-
 /// Returns the time of the monotonic clock.
 #[must_use]
 pub fn wall() -> Duration {
-    now(ClockId::Monotonic)
-}
-
-fn now(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
+    let time = clock_gettime(ClockId::Monotonic);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or(0);
     Duration::new(seconds, nanoseconds)
-}
-
-/// Runs `work`, which repeats an operation `count` times. Returns the CPU time of one repetition, in nanoseconds.
-pub fn cpu_ns_each(count: usize, work: impl FnOnce()) -> f64 {
-    let start = thread_cpu();
-    work();
-    ns_each(thread_cpu().saturating_sub(start), count)
 }
 
 /// Returns a duration divided by `count`, in nanoseconds.
@@ -62,17 +45,6 @@ pub fn cpu_ns_each(count: usize, work: impl FnOnce()) -> f64 {
 pub fn ns_each(duration: Duration, count: usize) -> f64 {
     let count = u32::try_from(count).map_or(f64::NAN, f64::from);
     duration.as_secs_f64() * 1e9 / count
-}
-
-/// Repeats a measurement of several programs [`ROUNDS`] times. Returns the median for each program.
-pub fn rounds<const PROGRAMS: usize>(mut measure: impl FnMut() -> [f64; PROGRAMS]) -> [f64; PROGRAMS] {
-    let mut figures = [(); PROGRAMS].map(|()| Vec::with_capacity(ROUNDS));
-    for _round in 0..ROUNDS {
-        for (figure, figures) in measure().into_iter().zip(&mut figures) {
-            figures.push(figure);
-        }
-    }
-    figures.map(median)
 }
 
 /// Returns the median.

@@ -1,8 +1,6 @@
 //! Distributed Erlang for `cluster-host`: strategies that find nodes with epmd, and a connector for the Erlang
 //! distribution.
 
-#[doc(hidden)]
-pub mod bench;
 mod byte_reader;
 mod connector;
 mod dist;

@@ -27,8 +27,8 @@ fn reports_an_unknown_strategy() {
     let plugins = Plugins::with(&[FAULTY]);
     Setup::new(&CONFIG.replace("fixed", "fixd"), plugins.path()).diagnose().check(&expect![[r#"
         fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd"
-          fix: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `measures`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd"; to fix it: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `measures`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`.
+          fix: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd"; to fix it: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`.
     "#]]);
 }
 

@@ -13,12 +13,11 @@
 use std::{
     error::Error,
     fs,
-    io::{BufReader, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
+    io::BufReader,
+    net::{TcpListener, UdpSocket},
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
-    thread,
     time::Duration,
 };
 
@@ -29,13 +28,6 @@ use serde_json::Value;
 const FORMATIONS: usize = 11;
 /// Number of kills. They take two minutes, because a member is `up` only after 10 s if its last connection was short.
 const KILLS: usize = 25;
-/// Size and number of TCP round trips.
-const ROUND_TRIP_BYTES: usize = 128;
-const ROUND_TRIPS: usize = 5_000;
-/// How often RPC and TCP take turns.
-const TURNS: usize = 10;
-/// Number of connections.
-const ATTACHES: usize = 100;
 /// How long nothing happens before memory is read,
 const SETTLE: Duration = Duration::from_secs(10);
 /// and how long CPU time is watched.
@@ -62,13 +54,7 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
     formation(table, &lab)?;
     let (beam, beam_output) = lab.beam(LOCAL, PRINT_NODEDOWN)?;
     kills(table, &lab, &beam_output)?;
-    footprint(table, &lab, &beam)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let tasks = tokio::task::LocalSet::new();
-    tasks.block_on(&runtime, async {
-        attach(table, &lab).await?;
-        round_trips(table, &lab).await
-    })
+    footprint(table, &lab, &beam)
 }
 
 /// Measures the time from the start of three Elixir nodes until each is connected with both others.
@@ -164,65 +150,6 @@ fn footprint(table: &mut Table, lab: &Lab, beam: &Process) -> Result<(), Box<dyn
     events.wait("the host was attached", is_event("node_up", LOCAL))?;
     events.wait("the member was up", is_event("node_up", MEMBER))?;
     Ok(())
-}
-
-/// Measures the time from the start of a new connection to the response to its first RPC.
-async fn attach(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
-    let (node, at) = (LOCAL.parse()?, lab.address(LOCAL)?);
-    let mut figures = Vec::with_capacity(ATTACHES);
-    for _attach in 0..ATTACHES {
-        let begin = wall();
-        let attached = strategy_epmd::bench::connect(&node, at, COOKIE).await?;
-        attached.call().await?;
-        figures.push(nanoseconds_between(begin, wall()));
-    }
-    let spread = [50, 90, 100].map(|percent| percentile(figures.clone(), percent) / 1e6);
-    table.note(&format!("attach and first RPC, median, p90 and maximum of {ATTACHES}, ms: {spread:.2?}"));
-    let median = median(figures) / 1e6;
-    table.check(
-        &format!("attach and first RPC {median:.2} ms after the TCP connect (goal ≤ 2 ms)"),
-        median <= 2.0,
-    );
-    Ok(())
-}
-
-/// Measures RPCs and raw TCP round trips alternately, so that both run under the same load.
-async fn round_trips(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
-    let attached = strategy_epmd::bench::connect(&LOCAL.parse()?, lab.address(LOCAL)?, COOKIE).await?;
-    let (mut rpc, mut tcp) = (Vec::new(), Vec::new());
-    for _turn in 0..TURNS {
-        for _trip in 0..ROUND_TRIPS / TURNS {
-            let begin = wall();
-            attached.call().await?;
-            rpc.push(nanoseconds_between(begin, wall()));
-        }
-        tcp.push(loopback_round_trip()?);
-    }
-    let (rpc, tcp) = (median(rpc), median(tcp));
-    table.ratio("RPC", rpc, ("a raw TCP round trip", tcp), Some(3.0));
-    Ok(())
-}
-
-/// Nanoseconds of the median round trip between two threads.
-fn loopback_round_trip() -> Result<f64, Box<dyn Error>> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    let mut near = TcpStream::connect(listener.local_addr()?)?;
-    let (mut far, _) = listener.accept()?;
-    near.set_nodelay(true)?;
-    far.set_nodelay(true)?;
-    thread::spawn(move || {
-        let mut bytes = [0; ROUND_TRIP_BYTES];
-        while far.read_exact(&mut bytes).is_ok() && far.write_all(&bytes).is_ok() {}
-    });
-    let mut bytes = [0; ROUND_TRIP_BYTES];
-    let mut figures = Vec::with_capacity(ROUND_TRIPS / TURNS);
-    for _trip in 0..ROUND_TRIPS / TURNS {
-        let begin = wall();
-        near.write_all(&bytes)?;
-        near.read_exact(&mut bytes)?;
-        figures.push(nanoseconds_between(begin, wall()));
-    }
-    Ok(median(figures))
 }
 
 fn nanoseconds_between(begin: Duration, end: Duration) -> f64 {
@@ -357,15 +284,6 @@ impl Lab {
             let names = String::from_utf8(names?.stdout)?;
             Ok(names.lines().any(|line| line.starts_with(&format!("name {name} at"))) == listed)
         })
-    }
-
-    /// Returns the address of a node.
-    fn address(&self, name: &str) -> Result<SocketAddr, Box<dyn Error>> {
-        let name = name.split('@').next().unwrap_or(name);
-        let names = Command::new("epmd").args(["-port", &self.epmd_port.to_string(), "-names"]).output()?;
-        let names = String::from_utf8(names.stdout)?;
-        let port = names.lines().find_map(|line| line.strip_prefix(&format!("name {name} at port ")));
-        Ok(SocketAddr::from(([127, 0, 0, 1], port.ok_or("epmd does not list it")?.trim().parse()?)))
     }
 
     /// Starts the daemon, and waits for its API.

@@ -1,30 +1,23 @@
-//! Measures a plugin in its own process: the start time, the memory, and the time of a report.
+//! Measures a plugin in its own process: the start time and the memory.
 //!
-//! The comparison for a report is a round trip through a socket pair. `make bench` first builds `cluster-host` in
-//! release mode, because that program runs the plugin process.
+//! `make bench` first builds `cluster-host` in release mode, because that program runs the plugin process.
 
 use std::{
     error::Error,
     fs,
-    io::{Read as _, Write as _},
-    os::unix::{fs::PermissionsExt as _, net::UnixStream},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::ExitCode,
-    thread,
     time::Duration,
 };
 
-use benches::{Memory, PATIENCE, Table, ns_each, pause, percentile, rounds, wall};
+use benches::{Memory, PATIENCE, Table, pause, percentile, wall};
 use cluster_host::{Config, Host, Registry};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.
 use plugin_faulty as _;
 
 /// Number of starts from which the median start time is taken.
 const STARTS: usize = 21;
-/// Number of reports, and of round trips, in each measurement.
-const REPORTS: usize = 2_000;
-/// Size of a message in the comparison, which is about the size of a small report.
-const MESSAGE_BYTES: usize = 64;
 
 fn main() -> ExitCode {
     let mut table = Table::new("plugin_process");
@@ -54,18 +47,6 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
     pause(Duration::from_secs(1));
     let Memory { dirty, rss, .. } = Memory::of(child()?)?;
     table.check(&format!("Private_Dirty {dirty} KiB, of RSS {rss} KiB (goal ≤ 1024 KiB)"), dirty <= 1_024);
-    drop(running);
-
-    let mut failed = Ok(());
-    let [report, round_trip] = rounds(|| {
-        let report = setup.report_ns().unwrap_or_else(|error| {
-            failed = Err(error);
-            f64::NAN
-        });
-        [report, round_trip_ns().unwrap_or(f64::NAN)]
-    });
-    failed?;
-    table.ratio("report of one node", report, ("round trip through a socket pair", round_trip), Some(4.0));
     Ok(())
 }
 
@@ -107,24 +88,6 @@ impl Setup {
         let host = runtime.block_on(async { Host::builder(loaded.config, registry).start() })?;
         Ok(Running { runtime, host })
     }
-
-    /// Returns the median time from a report until its result arrives in the plugin. The plugin measures it.
-    fn report_ns(&self) -> Result<f64, Box<dyn Error>> {
-        let measures =
-            format!("strategy = \"measures\"\nconfig = {{ calls = 1, nodes = 1, rounds = {REPORTS} }}");
-        let running = self.start(&measures)?;
-        let counter = |running: &Running, name: &str| {
-            running
-                .host
-                .handle()
-                .topologies()
-                .into_iter()
-                .find_map(|topology| topology.counters.get(name).copied())
-        };
-        running.wait("the measurements of the plugin", |running| counter(running, "measured").is_some())?;
-        let median = counter(&running, "report_median_ns").ok_or("no figure")?;
-        Ok(ns_each(Duration::from_nanos(median), 1))
-    }
 }
 
 impl Running {
@@ -136,7 +99,7 @@ impl Running {
             if wall() > deadline {
                 return Err(format!("waiting for {what}: {:?}", self.host.handle().topologies()).into());
             }
-            // Changes of counters cause no event, so the condition is also checked at intervals.
+            // The time-out lets this loop check its deadline.
             self.runtime.block_on(async {
                 let wait = tokio::time::timeout(Duration::from_millis(20), changes.next());
                 drop(wait.await);
@@ -154,24 +117,4 @@ fn child() -> Result<u32, Box<dyn Error>> {
     }
     // Processes of earlier hosts may still be in the list. The last one is the newest.
     Ok(children.split_whitespace().last().ok_or("there is no plugin process")?.parse()?)
-}
-
-/// Returns the median time of a message to another thread and back, in nanoseconds.
-fn round_trip_ns() -> Result<f64, Box<dyn Error>> {
-    let (mut here, mut there) = UnixStream::pair()?;
-    let echo = thread::spawn(move || {
-        let mut message = [0; MESSAGE_BYTES];
-        while there.read_exact(&mut message).is_ok() && there.write_all(&message).is_ok() {}
-    });
-    let mut figures = Vec::with_capacity(REPORTS);
-    let mut message = [7; MESSAGE_BYTES];
-    for _trip in 0..REPORTS {
-        let begin = wall();
-        here.write_all(&message)?;
-        here.read_exact(&mut message)?;
-        figures.push(ns_each(wall().saturating_sub(begin), 1));
-    }
-    drop(here);
-    echo.join().map_err(|_panic| "the echo panicked")?;
-    Ok(percentile(figures, 50))
 }

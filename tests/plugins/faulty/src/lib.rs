@@ -13,7 +13,6 @@
 //! | `noisy` | writes many log lines, and counts |
 //! | `too_many` | reports one node, and then many |
 //! | `breaks` | ends or damages its process: see [`Fault`] |
-//! | `measures` | measures the duration of calls to the daemon |
 //!
 //! | connector | behaviour |
 //! |---|---|
@@ -33,14 +32,13 @@ use serde::Deserialize;
 
 pub use attaching::{Attaching, AttachingConfig};
 pub use behaving::{
-    Finishes, Fixed, FixedConfig, Measures, MeasuresConfig, Noisy, NoisyConfig, Slow, StaticList, TooMany,
-    TooManyConfig,
+    Finishes, Fixed, FixedConfig, Noisy, NoisyConfig, Slow, StaticList, TooMany, TooManyConfig,
 };
 pub use crashing::{Breaks, BreaksConfig, DyingConfig, DyingOwn, DyingPersistent, Fault};
 pub use failing::{Fails, Panics, ReportsEmpty, Stuck};
 
 cluster_sdk::export_plugin!(
-    strategies: [Fixed, Panics, Fails, ReportsEmpty, Finishes, Slow, Stuck, Noisy, TooMany, Measures, Breaks],
+    strategies: [Fixed, Panics, Fails, ReportsEmpty, Finishes, Slow, Stuck, Noisy, TooMany, Breaks],
     discover: [StaticList],
     connectors: [Attaching, DyingOwn, DyingPersistent],
 );
