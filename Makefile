@@ -26,7 +26,7 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # One call of Cargo builds everything, so that each dependency has one set of features, and is compiled once.
 .PHONY: build
@@ -226,12 +226,23 @@ dist-test: setup-dist debug ## Install, run and remove the Debian package in a c
 setup-dist: ## Install the Cargo commands that build the packages
 	scripts/setup-cargo.sh auditable cyclonedx deb
 
+BENCH_DETECTOR = python3 -B benches/failure_detection --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
+
 .PHONY: bench
-bench: plugins ## Run the benchmarks, each with a comparison in the same run
-	missed=; for bench in benches/src/bin/*.rs; do \
+bench: plugins setup-bench ## Run the benchmarks, each with a comparison in the same run
+	missed=; $(BENCH_DETECTOR) || missed=" benches/failure_detection"; \
+	for bench in benches/src/bin/*.rs; do \
 	    $(CARGO) run --quiet --profile bench --package benches --bin "$$(basename "$$bench" .rs)" || \
 	        missed="$$missed $$bench"; \
 	done; test -z "$$missed" || { echo "goals missed in:$$missed"; exit 1; }
+
+.PHONY: bench-detector
+bench-detector: plugins setup-bench ## Measure the failure detector next to Serf. Options: BENCH_OPTIONS, such as --help
+	$(BENCH_DETECTOR)
+
+.PHONY: setup-bench
+setup-bench:
+	scripts/setup-tests.sh bench
 
 .PHONY: clean
 clean: ## Remove all build results

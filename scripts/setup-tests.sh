@@ -3,7 +3,7 @@
 #
 #     scripts/setup-tests.sh                     for `make test`: unpacks missing tools below target/, without root
 #     scripts/setup-tests.sh real                for `make test-real`: installs servers of conda-forge below target/
-#     scripts/setup-tests.sh all|faults|fuzz     for the other sets: installs missing packages, with root or sudo
+#     scripts/setup-tests.sh SET                 for all, faults, fuzz and bench: installs missing packages, with root or sudo
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/tools.sh
@@ -91,6 +91,7 @@ real)
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
     ;;
 faults) install_packages libfaketime postgresql ;;
+bench) install_packages serf nftables iproute2 elixir python3 ;;
 fuzz) install_packages g++ python3 ;;
-*) echo "error: $1 is not a set of tests; use real, all, faults or fuzz" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

@@ -1,0 +1,192 @@
+"""Measures how soon and how accurately a dead node is reported, next to Serf: python3 -B benches/failure_detection
+
+Each node is a process in its own network namespace. The set-ups of one size run at the same time, and begin each step
+together. Results are appended to a file, and the report shows the latest result of each step. The exit code is 1 if a
+goal is missed or a step fails.
+
+steps:
+  timing    rest              packets, CPU time and memory without faults
+            tags, drain       time until a new attribute, or draining, reaches all nodes
+            kill, hole, stop  time until all survivors report kill -9, a power loss, or a frozen process
+            split             time until two halves are one cluster again
+  accuracy  link, loss, busy  false reports with one broken link, 30 % packet loss, or busy cores
+            pause             false reports if a process is frozen for 3 s
+            blip, outage      reports if a node has no network for 0.5 s, or for 3 s
+  beam                        power loss among five Elixir nodes, next to `nodedown` of Erlang
+"""
+
+import argparse
+import ctypes.util
+import multiprocessing
+import os
+import resource
+import shutil
+import sys
+import tempfile
+from datetime import datetime, timezone
+from pathlib import Path
+
+import plot
+import report
+import results
+import steps
+from cluster import Cluster, CommandError, NodeError, end_with_parent
+from network import NODES_MAX
+from setups import ROOT, SETUPS
+
+# Progress of a set-up that has ended, so that the others do not wait for it.
+ENDED = 1000
+
+
+def main():
+    options = parse_arguments()
+    succeeded = options.report or measure(options)
+    if not options.results.exists():
+        sys.exit(f"error: {options.results} has no results")
+    latest = results.Results(options.results)
+    if chart := plot.render(latest):
+        options.plot.write_text(chart)
+    text = report.render(latest)
+    print(text)
+    return 0 if succeeded and report.MISSED not in text else 1
+
+
+def parse_arguments():
+    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+    parser = argparse.ArgumentParser(
+        prog="failure_detection", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+
+    def option(flag, default, text, **more):
+        shown = " ".join(map(str, default)) if isinstance(default, list) else default
+        parser.add_argument(flag, default=default, help=f"{text} (default: {shown or 'none'})", **more)
+
+    def path(text):
+        return Path(text).absolute()
+
+    step_names = [*steps.GROUPS, *steps.STEPS, "beam"]
+    setup_names = [name for name in SETUPS if name != "beam"]
+    option("--steps", [*steps.GROUPS, "beam"], "steps or groups", nargs="+", choices=step_names, metavar="STEP")
+    option("--nodes", [50, 100], "sizes of the clusters", nargs="+", type=int)
+    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=setup_names)
+    option("--program", target / "release/cluster-host", "the daemon", type=path)
+    option("--plugins", ROOT / "plugins", "directory with the plugins for gossip and epmd", type=path)
+    option("--bundle", target / "release/cluster-host-bundle", "the program of the package for Elixir", type=path)
+    option("--serf", "serf", "the program of Serf")
+    option("--results", target / "bench/failure-detection.jsonl", "raw results; the logs are next to them", type=path)
+    option("--plot", ROOT / "docs/failure-detection.svg", "file of the plot", type=path)
+    for step, seconds in dict(rest=20, link=40, busy=20, loss=300, split=90).items():
+        option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
+    option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
+    option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")
+    parser.add_argument("--without-detector", action="store_true", help="measure the strategies alone")
+    parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
+    options = parser.parse_args()
+    if not all(steps.NODES_MIN <= size <= NODES_MAX for size in options.nodes):
+        parser.error(f"--nodes must be from {steps.NODES_MIN} to {NODES_MAX}")
+    return options
+
+
+def measure(options):
+    """Returns whether all steps ran."""
+    names = {name for choice in options.steps for name in steps.GROUPS.get(choice, [choice])}
+    chosen = [step for name, step in steps.STEPS.items() if name in names]
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    check_tools(options, has_clusters=bool(chosen), has_beam="beam" in names)
+    if os.geteuid() != 0:
+        os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    options.results.parent.mkdir(parents=True, exist_ok=True)
+    options.run = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%S")
+
+    outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
+    if "beam" in names:
+        outcomes.append(run_together(options, ["beam"], report.BEAM_NODES, [steps.beam]))
+    return all(outcomes)
+
+
+def check_tools(options, has_clusters, has_beam):
+    fixes = {"ip": "install the package iproute2"}
+    if has_clusters and "serf" in options.setups:
+        fixes[options.serf] = "install the package serf"
+    if has_clusters and options.setups != ["serf"]:
+        fixes[options.program] = "run `make plugins`, or set --program"
+    if has_beam:
+        fixes |= {"mix": "install the package elixir", options.bundle: "run `make build`, or set --bundle"}
+    for program, fix in fixes.items():
+        if not shutil.which(program):
+            sys.exit(f"error: cannot find {program}; {fix}")
+    if not ctypes.util.find_library("nftables"):
+        sys.exit("error: cannot find libnftables; install the package nftables")
+
+
+def run_together(options, setups, size, chosen):
+    """Runs each set-up in its own process. Returns whether all of them succeeded."""
+    context = multiprocessing.get_context("fork")
+    progress = context.Array("i", len(setups), lock=False)
+    workers = [
+        context.Process(target=run_setup, args=(options, setup, size, chosen, Barrier(progress, index)))
+        for index, setup in enumerate(setups)
+    ]
+    for worker in workers:
+        worker.start()
+    for worker in workers:
+        worker.join()
+    return all(worker.exitcode == 0 for worker in workers)
+
+
+class Barrier:
+    """Lets the set-ups begin each step together. A set-up that waits continues to read its logs."""
+
+    def __init__(self, progress, index):
+        self.progress = progress
+        self.index = index
+
+    def wait(self, cluster):
+        self.progress[self.index] += 1
+        cluster.wait(float("inf"), lambda: min(self.progress) >= self.progress[self.index])
+
+    def leave(self):
+        self.progress[self.index] = ENDED
+
+
+def run_setup(options, name, size, chosen, barrier):
+    end_with_parent()
+    log_path = options.results.with_name(f"{options.run}-{name}-{size}.log")
+    try:
+        with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
+            cluster = Cluster(SETUPS[name](options, size, Path(directory)), log)
+            try:
+                steps.form(cluster)
+                succeeded = [run_step(options, name, cluster, step, barrier) for step in chosen]
+            finally:
+                cluster.close()
+    except NodeError as error:
+        sys.exit(f"error: {name} with {size} nodes: {error}")
+    finally:
+        barrier.leave()
+    sys.exit(0 if all(succeeded) else 1)
+
+
+def run_step(options, name, cluster, step, barrier):
+    """Returns whether the step ran. A failed command does not prevent the later steps."""
+    cluster.wait_until_complete(steps.RECOVERY_SECONDS_MAX)
+    barrier.wait(cluster)
+    cluster.begin_measurement()
+    identity = dict(run=options.run, setup=name, nodes=len(cluster.nodes), step=step.__name__)
+    try:
+        for result in step(cluster, options):
+            conditions = dict(missing_before=cluster.missing_before, lag=cluster.lag)
+            line = results.append(options.results, identity | result | conditions)
+            cluster.log.write(line.encode() + b"\n")
+            cluster.log.flush()
+            sys.stderr.write(line + "\n")
+    except CommandError as error:
+        sys.stderr.write(f"error: {name}, step {step.__name__}: {error}\n")
+        return False
+    return True
+
+
+if __name__ == "__main__":
+    sys.exit(main())

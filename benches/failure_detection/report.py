@@ -1,0 +1,141 @@
+"""The goals, and the tables in Markdown that compare the results with them."""
+
+from dataclasses import dataclass
+
+from results import format_figure
+
+MISSED = "**MISSED**"
+BEAM_NODES = 5
+GOSSIP = ("gossip", "seed")
+
+
+@dataclass(frozen=True)
+class Row:
+    label: str
+    step: str
+    field: str
+    unit: str = ""
+    # The goal is a ratio to the comparison, or a value.
+    ratio_max: float | None = None
+    value_max: float | None = None
+    # The goal applies only to this size.
+    size: int | None = None
+    # The row shows only these set-ups.
+    setups: tuple[str, ...] | None = None
+    # The step of Serf that is the comparison, if it is another one.
+    serf_step: str | None = None
+
+
+ROWS = [
+    Row("Power loss, until all survivors report it", "hole", "seconds", " s", ratio_max=0.2),
+    Row("`kill -9`, until all survivors report it", "kill", "seconds", " s", ratio_max=0.2),
+    Row("Frozen process, until all survivors report it", "stop", "seconds", " s", ratio_max=1),
+    Row("Healing after a partition of {duration:g} s", "split", "seconds", " s", ratio_max=0.2),
+    Row("New attribute, until all nodes report it", "tags", "seconds", " s", ratio_max=0.5, size=50),
+    Row("Draining, compared with `serf tags`", "drain", "seconds", " s", ratio_max=0.5, size=50, serf_step="tags"),
+    Row("Packets of the detector per node and second", "rest", "sent", ratio_max=1.5, setups=("list",)),
+    # Without the failure detector, a node received 157.
+    Row("All received packets per node and second", "rest", "received", value_max=15.7, size=100, setups=GOSSIP),
+    Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=1),
+    Row("Resident memory per node", "rest", "resident_mib", " MiB", ratio_max=1),
+    Row("False `down`: 30 % packet loss for {duration:g} s", "loss", "false_downs", value_max=0),
+    Row("False `down`: one broken link for {duration:g} s", "link", "false_downs", value_max=0),
+    Row("False `down`: three pauses of {duration:g} s", "pause", "false_downs", value_max=0),
+    Row("False `down`: busy cores for {duration:g} s", "busy", "false_downs", value_max=0),
+    Row("False `down`: three network outages of {duration:g} s", "blip", "false_downs", value_max=0),
+    Row("`down` in three network outages of {duration:g} s", "outage", "false_downs"),
+]
+BEAM_ROW = Row("Power loss, until all survivors report it", "beam", "seconds", " s", ratio_max=0.1)
+
+
+def render(results):
+    """Returns the report. It contains `MISSED` if a goal is missed."""
+    parts = []
+    for size in results.sizes():
+        parts += [size_table(results, size), "\n".join(f"- {note}" for note in notes(results, size))]
+    if results.records("beam", BEAM_NODES, "beam"):
+        parts.append(beam_table(results))
+    return "\n\n".join(filter(None, parts))
+
+
+def size_table(results, size):
+    setups = results.setups(size)
+    lines = []
+    for row in ROWS:
+        records = [record for setup in (*setups, "serf") for record in results.records(setup, size, row.step)]
+        if not records:
+            continue
+        has_goal = row.size in (None, size)
+        theirs = results.figure("serf", size, row.serf_step or row.step, row.field)
+        cells = []
+        for setup in setups:
+            is_shown = row.setups is None or setup in row.setups
+            ours = results.figure(setup, size, row.step, row.field) if is_shown else None
+            is_valid = all(map(is_valid_record, results.records(setup, size, row.step)))
+            cells.append(cell(row, ours, theirs, has_goal, is_valid))
+        lines.append([row.label.format(**records[0]), *cells, format_figure(theirs, row.unit), goal(row, has_goal)])
+    return table([f"{size} nodes", *setups, "Serf", "Goal"], lines)
+
+
+def beam_table(results):
+    ours, theirs = (results.figure("beam", BEAM_NODES, "beam", field) for field in ("seconds", "nodedown_seconds"))
+    line = [BEAM_ROW.label, cell(BEAM_ROW, ours, theirs), format_figure(theirs, BEAM_ROW.unit), goal(BEAM_ROW)]
+    return table([f"{BEAM_NODES} Elixir nodes", "`node_down` of a subscriber", "`nodedown` of Erlang", "Goal"], [line])
+
+
+def cell(row, ours, theirs, has_goal=True, is_valid=True):
+    text = format_figure(ours, row.unit)
+    if ours is None:
+        return text
+    is_reached = is_valid and not ours.is_lower_bound
+    if row.value_max is not None:
+        is_reached &= ours.value <= row.value_max
+    elif row.ratio_max is None:
+        return text
+    elif theirs and theirs.value and not ours.is_lower_bound:
+        ratio = ours.value / theirs.value
+        text += f" ({'under ' if theirs.is_lower_bound else ''}{ratio:.2f})"
+        is_reached &= ratio <= row.ratio_max
+    return f"{text} {MISSED}" if has_goal and not is_reached else text
+
+
+def goal(row, has_goal=True):
+    if has_goal and row.ratio_max is not None:
+        return f"ratio ≤ {row.ratio_max:g}"
+    if has_goal and row.value_max is not None:
+        return f"≤ {row.value_max:g}" if row.value_max else "0"
+    return "none"
+
+
+def is_valid_record(record):
+    """A member that is already down cannot go down, and a partition that is not noticed needs no healing."""
+    return record["missing_before"] == 0 and not (record["step"] == "split" and record["unaware"])
+
+
+def notes(results, size):
+    """Yields what the medians do not show."""
+    lags = {}
+    for (setup, nodes, step), records in results.steps.items():
+        if nodes != size:
+            continue
+        lags[step] = max(lags.get(step, 0), *(record["lag"] for record in records))
+        where = f"{setup}, step `{step}`"
+        if any(record["missing_before"] for record in records):
+            yield f"{where}: the cluster was not complete at the start."
+        if step == "split" and records[0]["unaware"]:
+            yield f"{where}: {records[0]['unaware']} nodes did not report the complete other half as down."
+        if unfinished := sum(record.get("seconds", 0) is None for record in records):
+            yield f"{where}: {unfinished} of {len(records)} runs did not finish in {records[0]['limit']} s."
+        false_downs = sum(record.get("false_downs", 0) for record in records)
+        if false_downs and not any(row.step == step and row.field == "false_downs" for row in ROWS):
+            yield f"{where}: {false_downs} false `down` about other nodes."
+        serf_records = results.records("serf", size, step)
+        if serf_records and serf_records[0]["run"] != records[0]["run"]:
+            yield f"{where}: Serf was measured in another run."
+    step = max(lags, key=lags.get)
+    yield f"The benchmark itself was late by at most {lags[step]:.2f} s, in the step `{step}`."
+
+
+def table(header, lines):
+    rows = ["| " + " | ".join(cells) + " |" for cells in (header, *lines)]
+    return "\n".join([rows[0], "|" + "---|" * len(header), *rows[1:]])
