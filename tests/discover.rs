@@ -20,7 +20,7 @@ fn discover(strategy: &str, config: &str, more: &[&str]) -> (Option<i32>, String
 #[test]
 fn prints_the_first_result_as_text_or_json() {
     let (code, out, errors) = discover("fixed", "{ nodes = ['b@h', 'a@h'], ttl = 90000 }", &[]);
-    let table = "complete view: 2 nodes, for 90s\n\
+    let table = "complete view: 2 nodes, for 1m30s\n\
                  NAME  ADDRESSES  INCARNATION  ATTRIBUTES\n\
                  a@h   -          -            -\n\
                  b@h   -          -            -\n";

@@ -1,7 +1,7 @@
 //! Client of the API.
 
 use cluster_core::{Cursor, Explanation, NodeName};
-use hyper::{Method, header::HeaderValue};
+use reqwest::{Method, header::HeaderValue};
 
 use crate::{
     address::{Address, default_socket},
@@ -10,7 +10,7 @@ use crate::{
     filter::MemberFilter,
     http::{HttpClient, Response, encode},
     json::{Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
-    sse::Message,
+    update::Message,
 };
 
 /// Client of one daemon. Cloning is cheap, and each request uses a new connection.
@@ -46,14 +46,7 @@ impl Client {
     /// Creates a client of the daemon at an address. No request is sent yet.
     #[must_use]
     pub fn new(address: Address) -> Self {
-        let http = HttpClient {
-            address,
-            is_default: false,
-            authorization: None,
-            #[cfg(feature = "tls")]
-            tls: None,
-        };
-        Self { http }
+        Self { http: HttpClient::new(address) }
     }
 
     /// Sends a token with each request.
@@ -183,7 +176,7 @@ impl Client {
     /// # Errors
     /// See [`ErrorKind`].
     pub async fn get(&self, path: &str) -> Result<Response, Error> {
-        self.http.get(path).await
+        self.http.send(Method::GET, path, None).await
     }
 
     /// Sends a POST request for a path of the API.
@@ -191,6 +184,6 @@ impl Client {
     /// # Errors
     /// See [`ErrorKind`].
     pub async fn post(&self, path: &str) -> Result<Response, Error> {
-        self.http.post(path).await
+        self.http.send(Method::POST, path, None).await
     }
 }

@@ -7,8 +7,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     error::Error,
     http::{EventStream, HttpClient, lost},
-    sse::Message,
-    update::Update,
+    update::{Message, Update},
 };
 
 /// Wait before the first attempt to reconnect. It doubles with each attempt.

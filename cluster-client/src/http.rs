@@ -1,38 +1,36 @@
 //! Sends HTTP requests to the daemon.
 
 use std::{
-    error::Error as StdError, io, iter::successors, os::unix::fs::MetadataExt as _, path::Path,
-    time::Duration,
+    error::Error as StdError, fmt, io, iter::successors, os::unix::fs::MetadataExt as _, path::Path,
+    sync::Arc, time::Duration,
 };
 
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{
-    Method, Request, StatusCode,
-    body::{Bytes, Incoming},
-    client::conn::http1,
-    header::{AUTHORIZATION, HOST, HeaderValue},
-};
-use hyper_util::rt::TokioIo;
+use futures_util::StreamExt as _;
+use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::DeserializeOwned;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UnixStream},
-    time::timeout,
+use reqwest::{
+    Body, Method, StatusCode,
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
+    redirect,
 };
+use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use sse_stream::{Sse, SseStream};
+use tokio::time::timeout;
 
 use crate::{
     address::{Address, SERVICE_DIRECTORY},
     error::{Error, ErrorKind},
     json::Problem,
-    sse::{Message, Parser},
+    update::Message,
 };
 
-/// Time for the connection, and again for the beginning of a response.
+/// Time for the connection, and for the beginning of the response to a GET request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a request that changes something. A reload may start every plugin.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest time without any bytes on an event stream. The daemon sends a comment every 15 s.
+/// Longest time without any bytes of a response. On an event stream, the daemon sends a comment every 3 s.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Maximum size of the body of an error.
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
@@ -49,146 +47,120 @@ pub(crate) struct HttpClient {
     /// Whether the address is the default one, where another user may have placed a socket.
     pub(crate) is_default: bool,
     pub(crate) authorization: Option<HeaderValue>,
-    #[cfg(feature = "tls")]
-    pub(crate) tls: Option<std::sync::Arc<rustls::ClientConfig>>,
+    pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
 /// Body of a successful response.
 #[derive(Debug, Clone)]
-pub struct Response(Bytes);
+pub struct Response(Vec<u8>);
 
 /// An open response of `/v1/events`.
-#[derive(Debug)]
 pub(crate) struct EventStream {
     address: Address,
-    body: Incoming,
-    parser: Parser,
+    events: SseStream<Body>,
 }
 
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
-
 impl HttpClient {
-    pub(crate) async fn get(&self, path: &str) -> Result<Response, Error> {
-        let body = self.request(Method::GET, path, RESPONSE_TIMEOUT, None).await?;
-        self.collect(body).await
+    pub(crate) fn new(address: Address) -> Self {
+        Self { address, is_default: false, authorization: None, tls: None }
     }
 
-    pub(crate) async fn post(&self, path: &str) -> Result<Response, Error> {
-        let body = self.request(Method::POST, path, CHANGE_TIMEOUT, None).await?;
-        self.collect(body).await
-    }
-
+    /// Sends a request with an optional JSON body, and reads the complete response.
     pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
-        json: Option<&serde_json::Value>,
+        json: Option<&Value>,
     ) -> Result<Response, Error> {
-        let body = self.request(method, path, CHANGE_TIMEOUT, json).await?;
-        self.collect(body).await
+        let body = self.open(method, path, json).await?.bytes().await;
+        Ok(Response(body.map_err(|error| disconnected(&self.address, &error))?.into()))
     }
 
     pub(crate) async fn open_events(&self, since: Option<&str>, follow: bool) -> Result<EventStream, Error> {
         let since = since.map(|since| format!("&since={}", encode(since))).unwrap_or_default();
-        let path = format!("/v1/events?follow={follow}{since}");
-        let body = self.request(Method::GET, &path, RESPONSE_TIMEOUT, None).await?;
-        Ok(EventStream { address: self.address.clone(), body, parser: Parser::default() })
+        let response = self.open(Method::GET, &format!("/v1/events?follow={follow}{since}"), None).await?;
+        Ok(EventStream { address: self.address.clone(), events: SseStream::new(response.into()) })
     }
 
-    async fn collect(&self, body: Incoming) -> Result<Response, Error> {
-        let body = body.collect().await.map_err(|error| disconnected(&self.address, &error))?;
-        Ok(Response(body.to_bytes()))
-    }
-
-    /// Returns the body of a response with the status 200. Any other status is an error.
-    async fn request(
+    /// Returns the beginning of a response with a status 2xx. Any other status is an error.
+    async fn open(
         &self,
         method: Method,
         path: &str,
-        limit: Duration,
-        json: Option<&serde_json::Value>,
-    ) -> Result<Incoming, Error> {
-        let timed_out = |_elapsed| {
-            let seconds = limit.as_secs();
-            self.unreachable(ErrorKind::TimedOut, format!("no response within {seconds} s")).with_help(
-                "check that the process at this address is cluster-host, and that it does not hang",
-            )
-        };
-        let socket = timeout(RESPONSE_TIMEOUT, self.connect()).await.map_err(timed_out)??;
-        let response =
-            timeout(limit, self.exchange(socket, method, path, json)).await.map_err(timed_out)??;
-        let status = response.status();
-        if status == StatusCode::OK {
-            return Ok(response.into_body());
-        }
-        let body = Limited::new(response.into_body(), PROBLEM_BYTES_MAX).collect().await;
-        let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
-        Err(rejected(status, &body))
-    }
-
-    async fn exchange(
-        &self,
-        socket: Box<dyn Socket>,
-        method: Method,
-        path: &str,
-        json: Option<&serde_json::Value>,
-    ) -> Result<hyper::Response<Incoming>, Error> {
-        let failed = |error: hyper::Error| self.unreachable(ErrorKind::ConnectionFailed, causes(&error));
-        let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(failed)?;
-        // The task ends when both the sender and the body are dropped.
-        tokio::spawn(connection);
-        let host = match &self.address {
-            Address::Unix(_) => "localhost",
-            Address::Http(authority) | Address::Https(authority) => authority,
-        };
-        let mut request = Request::builder().method(method).uri(path).header(HOST, host);
+        json: Option<&Value>,
+    ) -> Result<reqwest::Response, Error> {
+        let limit = if method == Method::GET { RESPONSE_TIMEOUT } else { CHANGE_TIMEOUT };
+        let (client, origin) = self.client()?;
+        // The slash keeps the path from becoming a part of the host.
+        let mut request = client.request(method, format!("{origin}/{}", path.trim_start_matches('/')));
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Full::new(Bytes::from(json.map(ToString::to_string).unwrap_or_default())));
-        let request = request.map_err(|error| self.unreachable(ErrorKind::ConnectionFailed, error))?;
-        sender.send_request(request).await.map_err(failed)
+        if let Some(json) = json {
+            request = request.header(CONTENT_TYPE, "application/json").body(json.to_string());
+        }
+        let response = timeout(limit, request.send()).await.map_err(|_elapsed| self.timed_out(limit))?;
+        let response = response.map_err(|error| self.failed(&error, limit))?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = Limited::new(Body::from(response), PROBLEM_BYTES_MAX).collect().await;
+        Err(rejected(status, &body.unwrap_or_default().to_bytes()))
     }
 
-    async fn connect(&self) -> Result<Box<dyn Socket>, Error> {
-        let connected: io::Result<Box<dyn Socket>> = match &self.address {
+    /// Returns a client for one request, and the beginning of its URLs.
+    fn client(&self) -> Result<(reqwest::Client, String), Error> {
+        let failed = |cause: &dyn fmt::Display| self.unreachable(ErrorKind::ConnectionFailed, cause);
+        let tls = match (&self.tls, &self.address) {
+            (Some(tls), _) => ClientConfig::clone(tls),
+            (None, Address::Https(_)) => return Err(failed(&"no CA certificates are set")),
+            // reqwest needs a configuration of TLS for any address.
+            (None, _) => ClientConfig::builder_with_provider(ring::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .map_err(|error| failed(&error))?
+                .with_root_certificates(RootCertStore::empty())
+                .with_no_client_auth(),
+        };
+        // The token must reach only the daemon: no proxy, and no target of a redirect.
+        let builder = reqwest::Client::builder()
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .connect_timeout(RESPONSE_TIMEOUT)
+            .read_timeout(SILENCE_MAX)
+            .tls_backend_preconfigured(tls);
+        let (builder, origin) = match &self.address {
             Address::Unix(path) => {
                 self.check_owner(path)?;
-                UnixStream::connect(path).await.map(|socket| Box::new(socket) as _)
+                (builder.unix_socket(path.as_path()), "http://localhost".to_owned())
             }
-            Address::Http(authority) => {
-                TcpStream::connect(authority).await.map(|socket| Box::new(socket) as _)
-            }
-            #[cfg(feature = "tls")]
-            Address::Https(authority) => self.connect_tls(authority).await,
-            #[cfg(not(feature = "tls"))]
-            Address::Https(_) => Err(io::Error::other("the feature `tls` of cluster-client is disabled")),
+            address @ (Address::Http(_) | Address::Https(_)) => (builder, address.to_string()),
         };
-        connected.map_err(|error| match (error.kind(), &self.address) {
-            (io::ErrorKind::NotFound, Address::Unix(_)) => self.not_running("the socket does not exist"),
-            (io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused, _) => {
-                self.not_running("no process listens there")
+        Ok((builder.build().map_err(|error| failed(&root_cause(&error)))?, origin))
+    }
+
+    /// Describes a request that has no response.
+    fn failed(&self, error: &reqwest::Error, limit: Duration) -> Error {
+        if error.is_timeout() {
+            return self.timed_out(if error.is_connect() { RESPONSE_TIMEOUT } else { limit });
+        }
+        match (io_kind(error), &self.address) {
+            (Some(io::ErrorKind::NotFound), Address::Unix(_)) => {
+                self.not_running("the socket does not exist")
             }
-            (io::ErrorKind::PermissionDenied, Address::Unix(path)) => {
+            (Some(io::ErrorKind::ConnectionRefused), _) => self.not_running("no process listens there"),
+            (Some(io::ErrorKind::PermissionDenied), Address::Unix(path)) => {
                 let user = owner(path).map_or_else(String::new, |owner| format!(" (user id {owner})"));
                 self.unreachable(ErrorKind::PermissionDenied, "permission denied")
                     .with_help(format!("run the command as the user of the daemon{user}"))
             }
-            _ => self.unreachable(ErrorKind::ConnectionFailed, error),
-        })
+            _ => self.unreachable(ErrorKind::ConnectionFailed, root_cause(error)),
+        }
     }
 
-    #[cfg(feature = "tls")]
-    async fn connect_tls(&self, authority: &str) -> io::Result<Box<dyn Socket>> {
-        use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
-
-        let config = self.tls.clone().ok_or_else(|| io::Error::other("no CA certificates are set"))?;
-        let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
-        let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let socket = TcpStream::connect(authority).await?;
-        Ok(Box::new(TlsConnector::from(config).connect(name, socket).await?))
+    fn timed_out(&self, limit: Duration) -> Error {
+        self.unreachable(ErrorKind::TimedOut, format!("no response within {} s", limit.as_secs()))
+            .with_help("check that the process at this address is cluster-host, and that it does not hang")
     }
 
     /// Rejects a socket at the default address if its owner is neither this user nor root, because any user can create
@@ -214,7 +186,7 @@ impl HttpClient {
         )
     }
 
-    fn unreachable(&self, kind: ErrorKind, cause: impl std::fmt::Display) -> Error {
+    fn unreachable(&self, kind: ErrorKind, cause: impl fmt::Display) -> Error {
         Error::new(kind, format!("cannot reach cluster-host at {}", self.address)).because(cause)
     }
 }
@@ -239,24 +211,23 @@ impl EventStream {
     /// Waits for the next message. Returns `None` when the daemon ends the stream. If the future is dropped, no message
     /// is lost.
     pub(crate) async fn next_message(&mut self) -> Result<Option<Message>, Error> {
-        loop {
-            if let Some(message) = self.parser.next_message() {
-                return Ok(Some(message));
-            }
-            match timeout(SILENCE_MAX, self.body.frame()).await {
-                Ok(None) => return Ok(None),
-                Ok(Some(Ok(frame))) => {
-                    if let Some(bytes) = frame.data_ref() {
-                        self.parser.push(bytes);
-                    }
-                }
-                Ok(Some(Err(error))) => return Err(disconnected(&self.address, &error)),
-                Err(_elapsed) => {
-                    let cause = format!("it sent nothing for {} s", SILENCE_MAX.as_secs());
-                    return Err(lost(&self.address).because(cause));
-                }
+        while let Some(event) = self.events.next().await {
+            let Sse { id, event, data, .. } = event.map_err(|error| disconnected(&self.address, &error))?;
+            if let Some(data) = data {
+                return Ok(Some(Message {
+                    id: id.unwrap_or_default(),
+                    kind: event.unwrap_or_default(),
+                    data,
+                }));
             }
         }
+        Ok(None)
+    }
+}
+
+impl fmt::Debug for EventStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EventStream").field("address", &self.address).finish_non_exhaustive()
     }
 }
 
@@ -275,23 +246,28 @@ fn rejected(status: StatusCode, body: &[u8]) -> Error {
     Error { kind: ErrorKind::Rejected { status: code, problem }, message: detail, cause: None, help }
 }
 
-fn disconnected(address: &Address, error: &hyper::Error) -> Error {
-    let is_end = |error: &io::Error| {
-        matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
-    };
-    let has_ended =
-        error.is_incomplete_message() || chain(error).any(|error| error.downcast_ref().is_some_and(is_end));
-    let cause = if has_ended { "it ended in the middle of a response".to_owned() } else { causes(error) };
-    lost(address).because(cause)
+fn disconnected(address: &Address, error: &(dyn StdError + 'static)) -> Error {
+    let is_silent = chain(error).any(|error| error.downcast_ref().is_some_and(reqwest::Error::is_timeout));
+    lost(address).because(match io_kind(error) {
+        _ if is_silent => format!("it sent nothing for {} s", SILENCE_MAX.as_secs()),
+        Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
+            "it ended in the middle of a response".to_owned()
+        }
+        _ => root_cause(error),
+    })
 }
 
-/// Returns the error and its sources in one line.
-fn causes(error: &hyper::Error) -> String {
-    chain(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+fn io_kind(error: &(dyn StdError + 'static)) -> Option<io::ErrorKind> {
+    chain(error).find_map(|error| error.downcast_ref().map(io::Error::kind))
 }
 
-fn chain(error: &hyper::Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
-    successors(Some(error as &(dyn StdError + 'static)), |error| (*error).source())
+/// Returns the innermost error. The others only name the layers of the client.
+fn root_cause(error: &(dyn StdError + 'static)) -> String {
+    chain(error).last().unwrap_or(error).to_string()
+}
+
+fn chain<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    successors(Some(error), |error| (*error).source())
 }
 
 fn owner(path: &Path) -> Option<u32> {
@@ -299,7 +275,7 @@ fn owner(path: &Path) -> Option<u32> {
 }
 
 /// Encodes a string for the path or the query of a URL.
-pub fn encode(text: &str) -> impl std::fmt::Display {
+pub fn encode(text: &str) -> impl fmt::Display {
     utf8_percent_encode(text, ENCODED)
 }
 

@@ -7,7 +7,6 @@ mod events;
 mod filter;
 mod http;
 mod json;
-mod sse;
 mod update;
 
 pub use self::{
@@ -22,6 +21,5 @@ pub use self::{
         PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind,
         Target, Topologies, Topology, UpdatedNode,
     },
-    sse::Message,
-    update::Update,
+    update::{Message, Update},
 };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_core::{Event, Snapshot};
 
-use crate::json::Resync;
+use crate::{error::Error, json::Resync};
 
 /// Update of the member list: one event, or the complete list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +13,33 @@ pub enum Update {
     Resync(Resync),
     /// One event.
     Event(Event),
+}
+
+/// Server-sent event of `/v1/events`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Message {
+    /// Cursor of the event: `EPOCH:REVISION`.
+    pub id: String,
+    /// Type of the event, such as `node_up` or `resync`.
+    pub kind: String,
+    /// The event as JSON.
+    pub data: String,
+}
+
+impl Message {
+    /// Parses the message.
+    ///
+    /// # Errors
+    /// [`ErrorKind::UnexpectedResponse`](crate::ErrorKind::UnexpectedResponse)
+    pub fn parse(&self) -> Result<Update, Error> {
+        let data = self.data.as_bytes();
+        let update = if self.kind == "resync" {
+            serde_json::from_slice(data).map(Update::Resync)
+        } else {
+            serde_json::from_slice(data).map(Update::Event)
+        };
+        update.map_err(Error::unexpected_response)
+    }
 }
 
 impl Update {

@@ -5,7 +5,9 @@ use std::{borrow::Cow, fmt, str::FromStr, time::Duration};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Duration in a config: `"500ms"`, `"30s"`, `"5m"`, `"1h"`, or a number of milliseconds as in libcluster.
+/// Duration in a config: `"500ms"`, `"30s"`, `"1m30s"`, `"1h"`, or a number of milliseconds as in libcluster.
+///
+/// A string has the [syntax of humantime](humantime::parse_duration). Fractions of a millisecond are dropped.
 ///
 /// ```
 /// use std::time::Duration;
@@ -20,11 +22,11 @@ pub struct ConfigDuration(Duration);
 
 /// Error: the string is not a valid duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a duration: write \"500ms\", \"30s\", \"5m\", \"1h\" or a number of milliseconds")]
+#[error("{0:?} is not a duration: write \"500ms\", \"30s\", \"1m30s\", \"1h\" or a number of milliseconds")]
 pub struct ConfigDurationError(String);
 
-/// Units with their milliseconds, from the largest.
-const UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+/// Maximum number of digits in a string with units. It keeps each sum within the range of [`Duration`].
+const DIGITS_MAX: usize = 11;
 
 impl ConfigDuration {
     /// Creates a duration from milliseconds.
@@ -63,30 +65,21 @@ impl FromStr for ConfigDuration {
     type Err = ConfigDurationError;
 
     fn from_str(text: &str) -> Result<Self, ConfigDurationError> {
-        let wrong = || ConfigDurationError(text.chars().take(40).collect());
-        let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let (count, unit) = text.split_at_checked(digits).ok_or_else(wrong)?;
-        let count: u64 = count.parse().map_err(|_not_a_number| wrong())?;
-        let millis = match unit.trim_start_matches(' ') {
-            "" => Some(count),
-            unit => UNITS
-                .iter()
-                .find(|(name, _)| *name == unit)
-                .and_then(|(_, millis)| count.checked_mul(*millis)),
+        let with_units = || {
+            let is_in_range = text.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX;
+            let duration = is_in_range.then(|| humantime::parse_duration(text))?.ok()?;
+            u64::try_from(duration.as_millis()).ok()
         };
-        millis.map(Self::from_millis).ok_or_else(wrong)
+        let millis = text.parse().ok().or_else(with_units);
+        millis.map(Self::from_millis).ok_or_else(|| ConfigDurationError(text.chars().take(40).collect()))
     }
 }
 
 impl fmt::Display for ConfigDuration {
-    /// Uses the largest unit without a fraction, so that the result can be parsed.
+    /// Writes a string that can be parsed again, such as `1m30s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX);
-        let (unit, size) = match UNITS.iter().find(|(_, size)| millis != 0 && millis.is_multiple_of(*size)) {
-            Some(unit) => *unit,
-            None => ("s", 1_000),
-        };
-        write!(f, "{}{unit}", millis / size)
+        let whole = Duration::from_millis(u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX));
+        f.write_str(&humantime::format_duration(whole).to_string().replace(' ', ""))
     }
 }
 
@@ -135,11 +128,8 @@ impl JsonSchema for ConfigDuration {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "title": "duration",
-            "description": "a duration: \"500ms\", \"30s\", \"5m\", \"1h\", or a number of milliseconds",
-            "anyOf": [
-                { "type": "string", "pattern": "^[0-9]+ *(ms|s|m|h)?$" },
-                { "type": "integer", "minimum": 0 },
-            ],
+            "description": "a duration: \"500ms\", \"30s\", \"1m30s\", \"1h\", or a number of milliseconds",
+            "anyOf": [{ "type": "string" }, { "type": "integer", "minimum": 0 }],
         })
     }
 }
@@ -154,7 +144,10 @@ mod tests {
             ("500ms", 500, "500ms"),
             ("30s", 30_000, "30s"),
             ("5m", 300_000, "5m"),
-            ("90m", 5_400_000, "90m"),
+            ("90m", 5_400_000, "1h30m"),
+            ("1m30s", 90_000, "1m30s"),
+            ("1.5s", 1_500, "1s500ms"),
+            ("1500us", 1, "1ms"),
             ("1h", 3_600_000, "1h"),
             ("1000", 1_000, "1s"),
             ("10 s", 10_000, "10s"),
@@ -164,9 +157,7 @@ mod tests {
             assert_eq!((duration.get().as_millis(), duration.to_string().as_str()), (millis, shown));
             assert_eq!(duration.to_string().parse(), Ok(duration));
         }
-        for bad in
-            ["", "s", "5x", "-1s", "1.5s", "1h30m", "99999999999999999999s", "18446744073709551615h", "٣s"]
-        {
+        for bad in ["", "s", "5x", "-1s", "1m30", "99999999999999999999s", "99999999999y", "٣s"] {
             assert!(bad.parse::<ConfigDuration>().is_err(), "{bad}");
         }
     }
@@ -179,7 +170,7 @@ mod tests {
         for (json, reason) in [
             ("-1", "invalid value: integer `-1`, expected a duration such as"),
             ("1.5", "invalid type: floating point `1.5`, expected a duration such as"),
-            (r#""soon""#, r#""soon" is not a duration: write "500ms", "30s", "5m", "1h" or a number"#),
+            (r#""soon""#, r#""soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number"#),
         ] {
             let err = parse(json).unwrap_err();
             assert!(err.starts_with(reason), "{err}");

@@ -73,19 +73,33 @@ async fn problems_keep_their_type_and_help() {
     assert_eq!(error.to_string(), "a@h is the local node; choose another node");
 }
 
+#[tokio::test]
+async fn sends_json_with_its_media_type() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let http = HttpClient::new(Address::Http(listener.local_addr().unwrap().to_string()));
+    let server = async {
+        let mut socket = listener.accept().await.unwrap().0;
+        let mut request = String::new();
+        while !request.ends_with("\r\n\r\n[1]") {
+            request.push(socket.read_u8().await.unwrap().into());
+        }
+        socket.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        request
+    };
+    let json = serde_json::json!([1]);
+    let (response, request) = tokio::join!(http.send(Method::PUT, "/v1/a", Some(&json)), server);
+    assert_eq!(response.unwrap().bytes(), b"");
+    assert!(request.starts_with("PUT /v1/a HTTP/1.1\r\n"), "{request}");
+    assert!(request.contains("content-type: application/json\r\n"), "{request}");
+}
+
 #[test]
 #[ignore = "needs root"]
 fn rejects_the_default_socket_of_another_user() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("api.sock");
     let _listener = UnixListener::bind(&path).unwrap();
-    let explicit = HttpClient {
-        address: Address::Unix(path.clone()),
-        is_default: false,
-        authorization: None,
-        #[cfg(feature = "tls")]
-        tls: None,
-    };
+    let explicit = HttpClient::new(Address::Unix(path.clone()));
     let default = HttpClient { is_default: true, ..explicit.clone() };
     assert_eq!(default.check_owner(&path), Ok(()));
 

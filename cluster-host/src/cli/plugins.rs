@@ -11,7 +11,7 @@ use std::{
     sync::OnceLock,
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use cluster_plugin::{
     DirectoryError, InspectedPlugin, PluginFile, PluginManifest, Registry, RejectedPlugin, TrustLevel,
     connectors,
@@ -129,10 +129,8 @@ fn list(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
 
 /// Reads the section `[plugins]` of a configuration file.
 fn configured(path: &Path) -> Result<PluginsConfig> {
-    let loaded = Config::load(path, &|name| std::env::var(name).ok()).map_err(|problems| {
-        let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
-    })?;
+    let loaded = Config::load(path, &|name| std::env::var(name).ok());
+    let loaded = loaded.map_err(|errors| super::run::config_error(&errors))?;
     Ok(loaded.config.plugins)
 }
 

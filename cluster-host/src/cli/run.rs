@@ -139,8 +139,8 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     );
     let mut parent_exit = args.stdio.then(|| stdio::follow(host.handle())).transpose()?;
     // With `--stdio`, systemd supervises the parent process, not this one.
-    let environment = |name: &str| std::env::var_os(name).filter(|_| !args.stdio);
-    let notifier = Arc::new(SystemdNotifier::new(&environment, std::process::id()));
+    let socket = std::env::var_os("NOTIFY_SOCKET").filter(|_| !args.stdio);
+    let notifier = Arc::new(SystemdNotifier::new(socket, sd_notify::watchdog_enabled()));
     notifier.ready(host.handle()).await;
     let (follower, handle) = (Arc::clone(&notifier), host.handle().clone());
     let notifications = tokio::spawn(async move { follower.follow(&handle).await });
@@ -200,7 +200,7 @@ fn default_state_directory(
 }
 
 /// Returns all errors, one in each line.
-fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
+pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
     let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
     anyhow::anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
 }

@@ -131,7 +131,7 @@ fn reports_all_errors_together() {
             host.toml:12: topologies.one.opts.max_restart: unknown key; did you mean `max_restarts`? possible: `deadline`, `dials_max`, `isolation`, `list_interval`, `max_restarts`, `max_seconds`, `restart`, `restart_delay`, `retry`
             host.toml:12: topologies.one.opts.max_seconds: expected a whole number from 1 to 4294967295, found 0
             host.toml:12: topologies.one.opts.restart: `sometimes` is not possible here; possible: `permanent`, `transient`, `temporary`
-            host.toml:13: topologies.one.prune.after: "soon" is not a duration: write "500ms", "30s", "5m", "1h" or a number of milliseconds
+            host.toml:13: topologies.one.prune.after: "soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number of milliseconds
             host.toml:13: topologies.one.prune.holt: unknown key; did you mean `hold`? possible: `after`, `hold`
             host.toml:15: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
             host.toml:16: topologies.two.connect.tcp.isolation.process.hang_after: must be at least 100ms

@@ -2,49 +2,44 @@
 
 use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 
-use futures_util::StreamExt as _;
-use inotify::{Inotify, WatchMask};
+use notify::{Config, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher as _};
+use tokio::{sync::watch, time::timeout};
 
 /// Time without a change before the files are read, because files are written in many steps.
 const QUIET: Duration = Duration::from_millis(500);
 /// Longest delay while files keep changing.
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Size of the buffer for events.
-const EVENTS_BYTES: usize = 4096;
-
-/// Events that mean a change. Reading a file is none.
-const CHANGES: WatchMask = WatchMask::CLOSE_WRITE
-    .union(WatchMask::CREATE)
-    .union(WatchMask::DELETE)
-    .union(WatchMask::MOVED_FROM)
-    .union(WatchMask::MOVED_TO)
-    .union(WatchMask::ATTRIB);
+/// Events that mean a change. A write counts when the file is closed, so that a log in the same directory
+/// does not delay reloads.
+const CHANGES: EventKindMask =
+    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE);
 
 /// Watches a set of directories.
 pub(crate) struct FileWatcher {
-    events: inotify::EventStream<[u8; EVENTS_BYTES]>,
+    _watcher: RecommendedWatcher,
+    changes: watch::Receiver<()>,
 }
 
 impl FileWatcher {
     /// Starts to watch these directories.
     pub(crate) fn new(directories: &BTreeSet<PathBuf>) -> io::Result<Self> {
-        let inotify = Inotify::init()?;
+        let (sender, changes) = watch::channel(());
+        let config = Config::default().with_event_kinds(CHANGES);
+        // After an error, events may be lost, so an error counts as a change.
+        let on_event = move |_event| sender.send_replace(());
+        let mut watcher = RecommendedWatcher::new(on_event, config).map_err(io::Error::other)?;
         for directory in directories {
-            let _watched = inotify.watches().add(directory, CHANGES)?;
+            watcher.watch(directory, RecursiveMode::NonRecursive).map_err(io::Error::other)?;
         }
-        Ok(Self { events: inotify.into_event_stream([0; EVENTS_BYTES])? })
+        Ok(Self { _watcher: watcher, changes })
     }
 
-    /// Returns after a change, once the files have not changed again for [`QUIET`]. Returns `None` if watching has
-    /// failed.
+    /// Returns after a change, once the files have not changed again for [`QUIET`]. Returns `None` if
+    /// watching has failed.
     pub(crate) async fn changed(&mut self) -> Option<()> {
-        self.events.next().await?.ok()?;
-        let more = async {
-            while let Ok(event) = tokio::time::timeout(QUIET, self.events.next()).await {
-                event?.ok()?;
-            }
-            Some(())
-        };
-        tokio::time::timeout(QUIET_WAIT_MAX, more).await.unwrap_or(Some(()))
+        self.changes.changed().await.ok()?;
+        let quiet = async { while let Ok(Ok(())) = timeout(QUIET, self.changes.changed()).await {} };
+        let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
+        Some(())
     }
 }

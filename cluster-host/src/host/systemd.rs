@@ -18,7 +18,7 @@ use std::{
 };
 
 use cluster_core::{Health, MemberState, Snapshot, Start};
-use rustix::time::{ClockId, clock_gettime};
+use sd_notify::NotifyState;
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tracing::warn;
 
@@ -40,20 +40,17 @@ pub(crate) struct SystemdNotifier {
 }
 
 impl SystemdNotifier {
-    /// Reads the environment variables that systemd sets. `process` is the ID of this process.
-    pub(crate) fn new(environment: &dyn Fn(&str) -> Option<OsString>, process: u32) -> Self {
-        let Some(path) = environment("NOTIFY_SOCKET").filter(|path| !path.is_empty()) else {
+    /// Creates a notifier for the values of `NOTIFY_SOCKET` and of [`sd_notify::watchdog_enabled`].
+    pub(crate) fn new(path: Option<OsString>, watchdog: Option<Duration>) -> Self {
+        let Some(path) = path.filter(|path| !path.is_empty()) else {
             return Self::default();
         };
         let socket = match path.as_bytes() {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
             _ => SocketAddr::from_pathname(&path),
         };
-        let number = |name| environment(name)?.to_str()?.parse::<u64>().ok();
-        let is_ours = environment("WATCHDOG_PID").is_none() || number("WATCHDOG_PID") == Some(process.into());
-        let watchdog = number("WATCHDOG_USEC").filter(|micros| is_ours && *micros > 0);
         match socket {
-            Ok(socket) => Self { socket: Some(socket), watchdog: watchdog.map(Duration::from_micros) },
+            Ok(socket) => Self { socket: Some(socket), watchdog: watchdog.filter(|time| !time.is_zero()) },
             Err(error) => {
                 warn!(?path, err = %error, "NOTIFY_SOCKET is not a valid address; systemd gets no messages");
                 Self::default()
@@ -64,20 +61,20 @@ impl SystemdNotifier {
     /// Reports that the daemon is ready, if the controller responds. Call it after the start and after each reload.
     pub(crate) async fn ready(&self, host: &HostHandle) {
         if self.socket.is_some() && host.is_alive().await {
-            self.send(&format!("READY=1\n{}", Self::status(host))).await;
+            self.send(&[NotifyState::Ready, NotifyState::Status(&Self::status(host))]).await;
         }
     }
 
     /// Reports that a reload starts. [`SystemdNotifier::ready`] reports its end.
     pub(crate) async fn reloading(&self) {
-        let now = clock_gettime(ClockId::Monotonic);
-        let micros = now.tv_sec.saturating_mul(1_000_000).saturating_add(now.tv_nsec / 1_000);
-        self.send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}")).await;
+        if let Ok(now) = NotifyState::monotonic_usec_now() {
+            self.send(&[NotifyState::Reloading, now]).await;
+        }
     }
 
     /// Reports that the daemon is stopping.
     pub(crate) async fn stopping(&self) {
-        self.send("STOPPING=1\nSTATUS=stopping").await;
+        self.send(&[NotifyState::Stopping, NotifyState::Status("stopping")]).await;
     }
 
     /// Sends watchdog messages and status lines until the host stops.
@@ -99,7 +96,7 @@ impl SystemdNotifier {
             if !host.is_alive().await {
                 break;
             }
-            self.send("WATCHDOG=1").await;
+            self.send(&[NotifyState::Watchdog]).await;
         }
     }
 
@@ -108,7 +105,7 @@ impl SystemdNotifier {
         loop {
             // Subscribing before the status is read makes sure that no change is missed.
             let mut changes = host.log().subscribe(Start::Now);
-            self.send(&Self::status(host)).await;
+            self.send(&[NotifyState::Status(&Self::status(host))]).await;
             let is_running = tokio::select! {
                 change = changes.next() => change.is_some(),
                 () = changed(refused.as_mut()) => true,
@@ -123,15 +120,15 @@ impl SystemdNotifier {
     fn status(host: &HostHandle) -> String {
         let is_refused = host.reload_refused().is_some_and(|refused| *refused.borrow());
         let refused = if is_refused { "reload refused, configuration unchanged: " } else { "" };
-        format!("STATUS={refused}{}", status_line(&host.log().snapshot().1))
+        format!("{refused}{}", status_line(&host.log().snapshot().1))
     }
 
-    async fn send(&self, message: &str) {
+    async fn send(&self, states: &[NotifyState<'_>]) {
+        let lines: Vec<_> = states.iter().map(ToString::to_string).collect();
         if let Some(socket) = &self.socket
-            && let Err(error) = send(socket, message).await
+            && let Err(error) = send(socket, &lines.join("\n")).await
         {
-            let content = message.lines().next().unwrap_or_default();
-            warn!(content, err = %error, "cannot send a message to systemd");
+            warn!(content = lines.first(), err = %error, "cannot send a message to systemd");
         }
     }
 }
@@ -145,7 +142,8 @@ async fn changed(refused: Option<&mut watch::Receiver<bool>>) {
     }
 }
 
-/// Sends a message. Waits for at most [`SEND_MAX`] if the socket is full.
+/// Sends a message. Waits for at most [`SEND_MAX`] if the socket is full. `sd_notify::notify` would block the
+/// thread of the controller, and cannot send to an abstract socket.
 async fn send(socket: &SocketAddr, message: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;

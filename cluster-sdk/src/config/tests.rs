@@ -151,7 +151,7 @@ fn all_errors_are_returned() {
             hosts[1]: expected a string, found 5
             hosts[2]: expected a string, found true
             hosts[4]: expected a string, found a list
-            interval: "soon" is not a duration: write "500ms", "30s", "5m", "1h" or a number of milliseconds
+            interval: "soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number of milliseconds
             most: expected a whole number from 1 to 4294967295, found 0
             prot: unknown key; did you mean `port`? possible: `address`, `calls`, `hosts`, `interval`, `most`, `port`, `secret`, `source`, `tls`, `verbose`, `weights`
             secret: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }

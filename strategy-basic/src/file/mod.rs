@@ -163,19 +163,17 @@ impl WatchedFile {
             }
         };
         if change == Change::Written {
-            self.wait_until_complete(watcher).await?;
+            self.wait_until_complete(watcher.as_deref()).await?;
         }
         Ok(())
     }
 
     /// Waits until the file is no longer written to.
-    async fn wait_until_complete(&self, mut watcher: Option<&mut FileWatcher>) -> Result<()> {
+    async fn wait_until_complete(&self, watcher: Option<&FileWatcher>) -> Result<()> {
         let mut last = self.version().await?;
         for _ in 0..QUIET_PERIODS_MAX {
             sleep(QUIET_PERIOD).await;
-            if let Some(watcher) = watcher.as_mut()
-                && watcher.take_changes()? == Some(Change::Replaced)
-            {
+            if watcher.is_some_and(FileWatcher::is_replaced) {
                 return Ok(());
             }
             let version = self.version().await?;

@@ -187,11 +187,15 @@ fn names_the_file_and_the_line_in_errors() {
 fn rejects_invalid_options() {
     check_config::<File>(json!({ "path": "/etc/nodes", "name_template": "app@{value}" }), &[]);
     check_config::<File>(
-        json!({ "path": "nodes", "interval": "10d", "file_bytes_max": 0 }),
-        &["interval: \"10d\" is not a duration"],
+        json!({ "path": "nodes", "interval": "soon", "file_bytes_max": 0 }),
+        &["interval: \"soon\" is not a duration"],
     );
     check_config::<File>(
         json!({ "path": "nodes", "interval": "48h", "file_bytes_max": 0 }),
-        &["interval: 48h is not between", "path: \"nodes\" is relative", "file_bytes_max: 0 is not between"],
+        &[
+            "interval: 2days is not between",
+            "path: \"nodes\" is relative",
+            "file_bytes_max: 0 is not between",
+        ],
     );
 }

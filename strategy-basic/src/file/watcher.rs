@@ -1,31 +1,33 @@
-//! Watches a path with inotify, including all symbolic links on the way.
+//! Watches a path, including all symbolic links on the way.
 //!
-//! The watches are on names in directories, not on files, because a replaced file is a different inode. Each component
-//! of the path is such a name, and so is each component of a link target. Any of them can be replaced, such as `..data`
-//! in a mounted `ConfigMap`.
+//! The watches are on directories, not on files, because a replaced file is a different inode. Each component
+//! of the path is an entry of such a directory, and so is each component of a link target. Any of them can be
+//! replaced, such as `..data` in a mounted `ConfigMap`.
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
-    ffi::OsString,
-    fmt, fs, io,
-    os::unix::ffi::OsStrExt as _,
-    path::{Component, Path, PathBuf},
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
 };
 
-use futures_util::{FutureExt as _, StreamExt as _};
-use inotify::{Event, EventMask, EventStream, Inotify, WatchDescriptor, WatchMask};
+use cluster_sdk::Result;
+use notify::{
+    Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher as _,
+    event::{ModifyKind, RenameMode},
+};
+use tokio::sync::watch;
 
 /// Maximum number of symbolic links that are followed, as in Linux.
 const LINKS_MAX: usize = 40;
-/// Maximum number of watched names.
-const NAMES_MAX: usize = 256;
-/// Size of the event buffer in bytes. One event has at most 272 bytes.
-const EVENTS_BYTES_MAX: usize = 4096;
+/// Events that mean a change. A write counts when the file is closed.
+const CHANGES: EventKindMask =
+    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE);
 
 /// Watcher of one path. Create another one after each change, as links may have changed.
+#[derive(Debug)]
 pub(super) struct FileWatcher {
-    events: EventStream<[u8; EVENTS_BYTES_MAX]>,
-    names: HashMap<WatchDescriptor, HashSet<OsString>>,
+    _watcher: RecommendedWatcher,
+    strongest: watch::Receiver<Option<Change>>,
 }
 
 /// Kind of a change, ordered by how much it proves.
@@ -37,112 +39,59 @@ pub(super) enum Change {
     Replaced,
 }
 
-/// Name in a directory that the path leads through.
-#[derive(Debug, PartialEq, Eq)]
-struct WatchedName {
-    directory: PathBuf,
-    name: OsString,
-}
-
 impl FileWatcher {
     /// Starts to watch. Returns an error if the system forbids it or has no watches left.
-    pub(super) fn new(path: &Path) -> io::Result<Self> {
-        let inotify = Inotify::init()?;
-        let mut names: HashMap<WatchDescriptor, HashSet<OsString>> = HashMap::new();
-        let watched = watched_names(path);
-        let last = watched.len().saturating_sub(1);
-        for (index, name) in watched.into_iter().enumerate() {
-            // For directories, only the name matters. For the file, writes matter too.
-            let mut mask = WatchMask::CREATE
-                | WatchMask::DELETE
-                | WatchMask::MOVE
-                | WatchMask::ONLYDIR
-                | WatchMask::MASK_ADD;
-            if index == last {
-                mask |= WatchMask::CLOSE_WRITE | WatchMask::ATTRIB;
+    pub(super) fn new(path: &Path) -> notify::Result<Self> {
+        let entries = entries(path);
+        let directories: BTreeSet<_> =
+            entries.iter().filter_map(|entry| entry.parent()).map(Path::to_owned).collect();
+        let (sender, strongest) = watch::channel(None);
+        let on_event = move |event| {
+            if let Some(change) = change(event, &entries) {
+                sender.send_modify(|strongest| *strongest = (*strongest).max(Some(change)));
             }
-            let descriptor = inotify.watches().add(&name.directory, mask)?;
-            names.entry(descriptor).or_default().insert(name.name);
+        };
+        let mut watcher = RecommendedWatcher::new(on_event, Config::default().with_event_kinds(CHANGES))?;
+        for directory in &directories {
+            watcher.watch(directory, RecursiveMode::NonRecursive)?;
         }
-        Ok(Self { events: inotify.into_event_stream([0; EVENTS_BYTES_MAX])?, names })
+        Ok(Self { _watcher: watcher, strongest })
     }
 
     /// Waits for a change of the file that the path leads to.
-    pub(super) async fn changed(&mut self) -> io::Result<Change> {
-        loop {
-            let event = self.events.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
-            if let Some(change) = self.change(&event) {
-                return Ok(change);
-            }
-        }
+    pub(super) async fn changed(&mut self) -> Result<Change> {
+        Ok(self.strongest.wait_for(Option::is_some).await?.unwrap_or(Change::Written))
     }
 
-    /// Returns the strongest change since the last call, without waiting.
-    pub(super) fn take_changes(&mut self) -> io::Result<Option<Change>> {
-        let mut strongest = None;
-        while let Some(change) = self.changed().now_or_never() {
-            strongest = strongest.max(Some(change?));
-        }
-        Ok(strongest)
-    }
-
-    fn change(&self, event: &Event<OsString>) -> Option<Change> {
-        // Events were lost, or the directory was removed: anything may have changed.
-        if event.mask.intersects(EventMask::Q_OVERFLOW | EventMask::IGNORED) {
-            return Some(Change::Written);
-        }
-        let names = self.names.get(&event.wd)?;
-        let is_complete = event.mask.contains(EventMask::MOVED_TO);
-        let change = if is_complete { Change::Replaced } else { Change::Written };
-        event.name.as_ref().filter(|name| names.contains(*name)).map(|_| change)
+    /// Whether the file was replaced since the watch began.
+    pub(super) fn is_replaced(&self) -> bool {
+        *self.strongest.borrow() == Some(Change::Replaced)
     }
 }
 
-impl fmt::Debug for FileWatcher {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FileWatcher").field("names", &self.names).finish_non_exhaustive()
-    }
+fn change(event: notify::Result<Event>, entries: &BTreeSet<PathBuf>) -> Option<Change> {
+    let Some(event) = event.ok().filter(|event| !event.need_rescan()) else {
+        // Events were lost, so anything may have changed.
+        return Some(Change::Written);
+    };
+    let is_complete = event.kind == EventKind::Modify(ModifyKind::Name(RenameMode::To));
+    let change = if is_complete { Change::Replaced } else { Change::Written };
+    event.paths.iter().any(|path| entries.contains(path)).then_some(change)
 }
 
-/// Returns the names that a path leads through at the moment. The last one may not exist.
-fn watched_names(path: &Path) -> Vec<WatchedName> {
-    let mut pending: VecDeque<OsString> = components(path);
-    let mut directory = PathBuf::from("/");
-    let (mut names, mut links) = (Vec::new(), 0);
-    while let Some(name) = pending.pop_front() {
-        match name.as_bytes() {
-            b"/" => directory = PathBuf::from("/"),
-            b"." => {}
-            b".." => drop(directory.pop()),
-            _ => {
-                let path = directory.join(&name);
-                names.push(WatchedName { directory: directory.clone(), name });
-                let Ok(metadata) = fs::symlink_metadata(&path) else { return names };
-                if !metadata.is_symlink() {
-                    directory = path;
-                } else {
-                    links += 1;
-                    let Ok(target) = fs::read_link(&path) else { return names };
-                    let mut target = components(&target);
-                    target.append(&mut pending);
-                    pending = target;
-                }
-                if links > LINKS_MAX || names.len() >= NAMES_MAX {
-                    return names;
-                }
+/// Returns the directory entries that a path leads through at the moment, up to the first missing one.
+fn entries(path: &Path) -> BTreeSet<PathBuf> {
+    let mut entries = BTreeSet::new();
+    let mut pending = vec![path.to_owned()];
+    for _ in 0..=LINKS_MAX {
+        let Some(path) = pending.pop() else { break };
+        for step in path.ancestors() {
+            let directory = step.parent().and_then(|parent| parent.canonicalize().ok());
+            if let Some((directory, name)) = directory.zip(step.file_name()) {
+                pending.extend(fs::read_link(step).map(|target| directory.join(target)));
+                entries.insert(directory.join(name));
             }
         }
     }
-    names
-}
-
-fn components(path: &Path) -> VecDeque<OsString> {
-    path.components()
-        .map(|component| match component {
-            Component::Prefix(_) | Component::RootDir => "/".into(),
-            component @ (Component::CurDir | Component::ParentDir | Component::Normal(_)) => {
-                component.as_os_str().to_owned()
-            }
-        })
-        .collect()
+    entries
 }

@@ -1,8 +1,9 @@
 //! Tests of the messages to systemd. They read the messages from the socket that systemd would listen on.
 
-use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
 use cluster_core::{TopologyName, TopologyStatus};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 
 use super::*;
@@ -15,21 +16,21 @@ use crate::{
 /// Longest time to wait for a message, on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Takes the place of systemd: a socket, and the environment variables that lead to it.
+/// Takes the place of systemd: a socket, and its address.
 struct Manager {
     socket: tokio::net::UnixDatagram,
-    environment: BTreeMap<&'static str, OsString>,
+    address: OsString,
 }
 
 impl Manager {
     fn new(directory: &Path) -> Self {
         let path = directory.join("notify");
         let socket = tokio::net::UnixDatagram::bind(&path).unwrap();
-        Self { socket, environment: BTreeMap::from([("NOTIFY_SOCKET", path.into())]) }
+        Self { socket, address: path.into() }
     }
 
     fn notifier(&self) -> SystemdNotifier {
-        SystemdNotifier::new(&|name| self.environment.get(name).cloned(), 7)
+        SystemdNotifier::new(Some(self.address.clone()), None)
     }
 
     async fn message(&self) -> String {
@@ -78,27 +79,12 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
     );
 }
 
-/// `WATCHDOG_PID` names the process that has to send the watchdog messages.
 #[test]
-fn uses_the_watchdog_only_with_a_socket_and_for_its_own_process() {
-    let notifier = |variables: &[(&str, &str)]| {
-        let find =
-            |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.into());
-        let notifier = SystemdNotifier::new(&find, 7);
-        (notifier.socket.is_some(), notifier.watchdog.map(|watchdog| watchdog.as_millis()))
-    };
-    let socket = ("NOTIFY_SOCKET", "/run/systemd/notify");
-    let usec = ("WATCHDOG_USEC", "30000000");
-    assert_eq!(notifier(&[]), (false, None));
-    assert_eq!(notifier(&[usec]), (false, None));
-    assert_eq!(notifier(&[("NOTIFY_SOCKET", ""), usec]), (false, None));
-    assert_eq!(notifier(&[socket]), (true, None));
-    assert_eq!(notifier(&[("NOTIFY_SOCKET", "@abstract"), usec]), (true, Some(30_000)));
-    assert_eq!(notifier(&[socket, usec, ("WATCHDOG_PID", "7")]), (true, Some(30_000)));
-    assert_eq!(notifier(&[socket, usec, ("WATCHDOG_PID", "8")]), (true, None));
-    assert_eq!(notifier(&[socket, usec, ("WATCHDOG_PID", "me")]), (true, None));
-    assert_eq!(notifier(&[socket, ("WATCHDOG_USEC", "0")]), (true, None));
-    assert_eq!(notifier(&[("NOTIFY_SOCKET", &"/x".repeat(200))]), (false, None));
+fn ignores_an_invalid_address_and_a_watchdog_of_zero() {
+    for address in [String::new(), "/x".repeat(200)] {
+        assert!(SystemdNotifier::new(Some(address.into()), None).socket.is_none());
+    }
+    assert_eq!(SystemdNotifier::new(Some("/run/notify".into()), Some(Duration::ZERO)).watchdog, None);
 }
 
 #[tokio::test]
@@ -108,8 +94,7 @@ async fn sends_to_an_abstract_socket_address() {
     let socket = UnixDatagram::bind_addr(&address).unwrap();
     socket.set_nonblocking(true).unwrap();
     let socket = tokio::net::UnixDatagram::from_std(socket).unwrap();
-    let environment = BTreeMap::from([("NOTIFY_SOCKET", format!("@{name}").into())]);
-    let manager = Manager { socket, environment };
+    let manager = Manager { socket, address: format!("@{name}").into() };
     manager.notifier().stopping().await;
     assert_eq!(manager.message().await, "STOPPING=1\nSTATUS=stopping");
 }
@@ -148,11 +133,10 @@ async fn reports_start_reloads_and_nothing_after_the_stop() {
 #[tokio::test]
 async fn sends_watchdog_messages_only_while_the_controller_responds() {
     let directory = tempfile::tempdir().unwrap();
-    let mut manager = Manager::new(directory.path());
-    manager.environment.insert("WATCHDOG_USEC", "20000".into());
+    let manager = Manager::new(directory.path());
     let (commands, mut requests) = mpsc::channel(1);
     let handle = HostHandle::with_commands(commands);
-    let notifier = manager.notifier();
+    let notifier = SystemdNotifier::new(Some(manager.address.clone()), Some(Duration::from_millis(20)));
     let following = tokio::spawn(async move { notifier.follow(&handle).await });
     assert_eq!(manager.message().await, "STATUS=0 of 0 members up");
     for _ in 0..3 {
