@@ -1,4 +1,4 @@
-//! Parser for `resolv.conf`: name servers, search list and options.
+//! Content of `resolv.conf`: name servers, search list and options.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -17,14 +17,18 @@ const SEARCH_MAX: usize = 32;
 const NDOTS_MAX: usize = 15;
 const TIMEOUT_SECS_MAX: u64 = 30;
 const ATTEMPTS_MAX: u32 = 5;
+/// Time limit and number of queries if neither the config nor the file sets them. These are the defaults of
+/// `inet_res` in Erlang, which libcluster uses.
+const TIMEOUT_SECS_DEFAULT: u64 = 2;
+const ATTEMPTS_DEFAULT: u32 = 3;
 
 /// Content of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ResolvConf {
     pub(crate) servers: Vec<SocketAddr>,
     pub(crate) search: SearchList,
-    pub(crate) timeout: Option<Duration>,
-    pub(crate) attempts: Option<u32>,
+    pub(crate) timeout: Duration,
+    pub(crate) attempts: u32,
 }
 
 /// Error of a file without a valid name server.
@@ -44,48 +48,44 @@ pub(crate) enum ResolvConfError {
 }
 
 impl ResolvConf {
-    /// Parses the text. Invalid lines are ignored, as in every resolver, unless no server is left.
-    pub(crate) fn parse(text: &str) -> Result<Self, ResolvConfError> {
-        let mut conf = Self {
-            servers: Vec::new(),
-            search: SearchList { domains: Vec::new(), ndots: 1 },
-            timeout: None,
-            attempts: None,
-        };
-        let mut error = ResolvConfError::NoServer;
-        for (line, text) in text.lines().enumerate() {
-            let mut words = text.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace();
-            match words.next() {
-                Some("nameserver") => match words.next().unwrap_or_default().parse::<Nameserver>() {
-                    Ok(server) => conf.servers.push(server.address()),
-                    Err(source) if error == ResolvConfError::NoServer => {
-                        error = ResolvConfError::InvalidServer { line: line + 1, source };
-                    }
-                    Err(_) => {}
-                },
-                // The last of these lines has priority.
-                Some("search") => conf.search.domains = words.filter_map(domain).take(SEARCH_MAX).collect(),
-                Some("domain") => conf.search.domains = words.filter_map(domain).take(1).collect(),
-                Some("options") => words.for_each(|option| conf.handle_option(option)),
-                _ => {}
-            }
-        }
-        conf.servers.truncate(SERVERS_MAX);
-        if conf.servers.is_empty() { Err(error) } else { Ok(conf) }
+    /// Creates the settings for these servers, without a search list.
+    pub(crate) fn new(servers: Vec<SocketAddr>) -> Self {
+        let timeout = Duration::from_secs(TIMEOUT_SECS_DEFAULT);
+        Self { servers, search: SearchList::default(), timeout, attempts: ATTEMPTS_DEFAULT }
     }
 
-    fn handle_option(&mut self, option: &str) {
-        let Some((key, value)) = option.split_once(':') else { return };
-        let Ok(value) = value.parse::<u32>() else { return };
-        match key {
-            "ndots" => self.search.ndots = usize::try_from(value).unwrap_or(NDOTS_MAX).min(NDOTS_MAX),
-            "timeout" => {
-                self.timeout = Some(Duration::from_secs(u64::from(value).clamp(1, TIMEOUT_SECS_MAX)));
+    /// Parses the text. Invalid lines are ignored, as in every resolver, unless no server is left.
+    pub(crate) fn parse(text: &str) -> Result<Self, ResolvConfError> {
+        // The first line replaces the defaults of glibc.
+        let defaults = format!("options timeout:{TIMEOUT_SECS_DEFAULT} attempts:{ATTEMPTS_DEFAULT}\n");
+        let (conf, _invalid) = resolv_conf::Config::parse_with_errors((defaults + text).as_bytes());
+        let domains = conf.get_last_search_or_domain().filter_map(|name| domain(name)).take(SEARCH_MAX);
+        let ndots = usize::try_from(conf.ndots).unwrap_or(NDOTS_MAX).min(NDOTS_MAX);
+        Ok(Self {
+            servers: servers(text)?,
+            search: SearchList { domains: domains.collect(), ndots },
+            timeout: Duration::from_secs(u64::from(conf.timeout).clamp(1, TIMEOUT_SECS_MAX)),
+            attempts: conf.attempts.clamp(1, ATTEMPTS_MAX),
+        })
+    }
+}
+
+/// Returns the name servers. The crate `resolv-conf` rejects those with a port.
+fn servers(text: &str) -> Result<Vec<SocketAddr>, ResolvConfError> {
+    let (mut servers, mut first_error) = (Vec::new(), None);
+    for (line, text) in (1..).zip(text.lines()) {
+        let mut words = text.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace();
+        if words.next() == Some("nameserver") {
+            match words.next().unwrap_or_default().parse::<Nameserver>() {
+                Ok(server) => servers.push(server.address()),
+                Err(source) => {
+                    first_error = first_error.or(Some(ResolvConfError::InvalidServer { line, source }))
+                }
             }
-            "attempts" => self.attempts = Some(value.clamp(1, ATTEMPTS_MAX)),
-            _ => {}
         }
     }
+    servers.truncate(SERVERS_MAX);
+    if servers.is_empty() { Err(first_error.unwrap_or(ResolvConfError::NoServer)) } else { Ok(servers) }
 }
 
 /// Parses an entry of the search list. The root domain has no effect.
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(conf.servers, ["10.96.0.10:53".parse().unwrap()]);
         let domains: Vec<_> = conf.search.domains.iter().map(Name::to_ascii).collect();
         assert_eq!(domains, ["prod.svc.cluster.local", "svc.cluster.local", "cluster.local"]);
-        assert_eq!((conf.search.ndots, conf.timeout, conf.attempts), (5, None, None));
+        assert_eq!((conf.search.ndots, conf.timeout, conf.attempts), (5, Duration::from_secs(2), 3));
     }
 
     /// Covers comments, several servers, ports in the syntax of OpenBSD, limits and invalid lines.
@@ -119,10 +119,7 @@ mod tests {
         assert_eq!(conf.servers, ["127.0.0.53:53".parse().unwrap(), "[::1]:5353".parse().unwrap()]);
         let domains: Vec<_> = conf.search.domains.iter().map(Name::to_ascii).collect();
         assert_eq!(domains, ["b.example", "c.example"]);
-        assert_eq!(
-            (conf.search.ndots, conf.timeout, conf.attempts),
-            (15, Some(Duration::from_secs(1)), Some(5))
-        );
+        assert_eq!((conf.search.ndots, conf.timeout, conf.attempts), (15, Duration::from_secs(1), 5));
     }
 
     #[test]

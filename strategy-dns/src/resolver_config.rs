@@ -14,15 +14,10 @@ use crate::{
     client::DnsClient,
     resolv_conf::{ResolvConf, ResolvConfError},
     resolver::Resolver,
-    search_list::SearchList,
 };
 
 /// Maximum size of the file in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Time limit and number of queries if neither the config nor the file sets them. These are the defaults of `inet_res`
-/// in Erlang, which libcluster uses.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
-const ATTEMPTS_DEFAULT: u32 = 3;
 
 /// Source of the name servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,15 +58,7 @@ impl ResolverConfig {
     /// Creates the resolver. Reads the file.
     pub(crate) async fn resolver(&self) -> Result<Result<Resolver, ResolverConfigError>> {
         let path = match &self.source {
-            ServerSource::Addresses(servers) => {
-                let conf = ResolvConf {
-                    servers: servers.clone(),
-                    search: SearchList::default(),
-                    timeout: None,
-                    attempts: None,
-                };
-                return Ok(Ok(self.build(conf)));
-            }
+            ServerSource::Addresses(servers) => return Ok(Ok(self.build(ResolvConf::new(servers.clone())))),
             ServerSource::File(path) => path.clone(),
         };
         // The file may be on a slow disk.
@@ -81,10 +68,10 @@ impl ResolverConfig {
 
     fn build(&self, conf: ResolvConf) -> Resolver {
         Resolver {
-            client: DnsClient::new(self.timeout.or(conf.timeout).unwrap_or(TIMEOUT_DEFAULT)),
+            client: DnsClient::new(self.timeout.unwrap_or(conf.timeout)),
             servers: conf.servers,
             search: conf.search,
-            attempts: self.attempts.or(conf.attempts).unwrap_or(ATTEMPTS_DEFAULT),
+            attempts: self.attempts.unwrap_or(conf.attempts),
         }
     }
 }
