@@ -80,7 +80,7 @@ fn watch_updates_a_table_on_a_terminal() {
     alice.wait_up(&[ALICE]);
     let mut watching = Watching::on_terminal(&alice, 6, 60);
     watching.wait_screen("alice", |screen| {
-        screen.contains("1 member") && screen.contains("lan \x1b[32mrunning") && screen.contains(ALICE)
+        screen.contains("1 member") && screen.contains("lan \x1b[38;5;2mrunning") && screen.contains(ALICE)
     });
     let bob = lan.start(BOB, SHORT_TIMEOUT);
     watching.wait_screen("bob", |screen| screen.contains("2 members") && screen.contains(BOB));
@@ -90,7 +90,7 @@ fn watch_updates_a_table_on_a_terminal() {
         screen.contains("5 members") && screen.contains("… and 3 more") && screen.lines().count() == 6
     });
     bob.kill();
-    watching.wait_screen("bob to be down", |screen| screen.contains("1 \x1b[31mdown"));
+    watching.wait_screen("bob to be down", |screen| screen.contains("1 \x1b[38;5;1mdown"));
     alice.kill();
     watching.wait_screen("the message that the daemon does not respond", |screen| {
         screen.contains("this is the state of")

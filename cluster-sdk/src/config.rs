@@ -27,7 +27,7 @@ mod error;
 mod one_or_many;
 mod path;
 mod recovery;
-mod schema;
+pub(crate) mod schema;
 mod serde_error;
 mod suggestion;
 #[cfg(test)]

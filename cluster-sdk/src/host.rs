@@ -21,3 +21,4 @@ pub use crate::abi::{
     loaded_plugin::{Export, InstanceArgs, LoadedPlugin},
     running_instance::{NotRunning, RunningInstance},
 };
+pub use crate::config::schema::SchemaNode;

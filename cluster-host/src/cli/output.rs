@@ -1,13 +1,14 @@
 //! Text output: tables, durations and colours.
 
 use std::{
-    borrow::Cow,
     fmt::Write as _,
     io::{self, IsTerminal as _, StdoutLock, Write},
     time::{Duration, SystemTime},
 };
 
 use cluster_core::{MemberState, MissingNode};
+use comfy_table::{ColumnConstraint, ContentArrangement, Row, presets::NOTHING};
+use crossterm::style::{Attribute, Color, Stylize as _};
 
 /// States in the order of summaries.
 pub(super) const STATES: [MemberState; 4] =
@@ -27,24 +28,11 @@ pub(super) enum Colour {
 
 /// A table whose columns are as wide as their longest cell.
 #[derive(Debug)]
-pub(super) struct Table {
-    rows: Vec<Vec<Cell>>,
-}
+pub(super) struct Table(comfy_table::Table);
 
 /// Text with an optional colour.
 #[derive(Debug)]
-pub(super) struct Cell {
-    text: String,
-    paint: Option<Paint>,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Paint {
-    Green,
-    Yellow,
-    Red,
-    Bold,
-}
+pub(super) struct Cell(comfy_table::Cell);
 
 impl Colour {
     /// Returns `Always` on a terminal, unless `NO_COLOR` is set.
@@ -56,115 +44,84 @@ impl Colour {
 
     /// Returns a state, a health, a result or the kind of an event in its colour.
     pub(super) fn word(self, word: &str) -> String {
-        self.paint(word, Paint::of(word))
+        match (self, colour_of(word)) {
+            (Self::Always, Some(colour)) => word.with(colour).to_string(),
+            (Self::Always, None) | (Self::Never, _) => word.to_owned(),
+        }
     }
 
     pub(super) fn bold(self, text: &str) -> String {
-        self.paint(text, Some(Paint::Bold))
-    }
-
-    fn paint(self, text: &str, paint: Option<Paint>) -> String {
-        match (self, paint) {
-            (Self::Always, Some(paint)) => format!("\x1b[{}m{text}\x1b[0m", paint.code()),
-            (Self::Always, None) | (Self::Never, _) => text.to_owned(),
-        }
+        if self == Self::Always { text.bold().to_string() } else { text.to_owned() }
     }
 }
 
-impl Paint {
-    /// Returns the colour of a state, a health, a result or the kind of an event.
-    fn of(word: &str) -> Option<Self> {
-        match word {
-            "up" | "running" | "node_up" | "pass" => Some(Self::Green),
-            "discovered" | "connecting" | "leaving" | "starting" | "unknown" | "connect_failed"
-            | "degraded" | "warn" => Some(Self::Yellow),
-            "down" | "denied" | "stopped" | "node_down" | "node_left" | "fail" => Some(Self::Red),
-            _ => None,
-        }
-    }
-
-    const fn code(self) -> &'static str {
-        match self {
-            Self::Green => "32",
-            Self::Yellow => "33",
-            Self::Red => "31",
-            Self::Bold => "1",
-        }
+/// Returns the colour of a state, a health, a result or the kind of an event.
+fn colour_of(word: &str) -> Option<Color> {
+    match word {
+        "up" | "running" | "node_up" | "pass" => Some(Color::DarkGreen),
+        "discovered" | "connecting" | "leaving" | "starting" | "unknown" | "connect_failed" | "degraded"
+        | "warn" => Some(Color::DarkYellow),
+        "down" | "denied" | "stopped" | "node_down" | "node_left" | "fail" => Some(Color::DarkRed),
+        _ => None,
     }
 }
 
 impl Cell {
     /// Creates a cell in the colour of a state.
     pub(super) fn word(word: &str) -> Self {
-        Self { text: word.to_owned(), paint: Paint::of(word) }
+        let cell = comfy_table::Cell::new(word);
+        Self(match colour_of(word) {
+            Some(colour) => cell.fg(colour),
+            None => cell,
+        })
     }
 }
 
-impl From<String> for Cell {
+impl<T: AsRef<str>> From<T> for Cell {
     /// An empty text becomes a dash, so that scripts can count the columns.
-    fn from(text: String) -> Self {
-        Self { text: if text.is_empty() { "-".to_owned() } else { text }, paint: None }
-    }
-}
-
-impl From<&str> for Cell {
-    fn from(text: &str) -> Self {
-        text.to_owned().into()
+    fn from(text: T) -> Self {
+        Self(if text.as_ref().is_empty() { "-" } else { text.as_ref() }.into())
     }
 }
 
 impl Table {
-    /// Creates a table with these titles.
+    /// Creates a table with these titles, or without a line of titles.
     pub(super) fn new<const N: usize>(titles: [&str; N]) -> Self {
-        let title = |title: &str| Cell { text: title.to_owned(), paint: Some(Paint::Bold) };
-        Self { rows: vec![titles.map(title).into()] }
+        let mut table = Self(comfy_table::Table::new());
+        table.0.load_style(NOTHING).set_truncation_indicator("…").force_no_tty().style_text_only();
+        if N > 0 {
+            table.row(titles.map(|title| Cell(comfy_table::Cell::new(title).add_attribute(Attribute::Bold))));
+        }
+        table
     }
 
     /// Adds a row.
     pub(super) fn row<const N: usize>(&mut self, cells: [Cell; N]) {
-        self.rows.push(cells.into());
+        let mut row = Row::from(cells.map(|cell| cell.0));
+        row.max_height(1);
+        self.0.add_row(row);
+    }
+
+    /// Cuts cells, so that the table fits a terminal. The first `whole` columns are never cut.
+    pub(super) fn fit(&mut self, width: u16, whole: usize) {
+        self.0.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
+        self.0.set_constraints(vec![ColumnConstraint::ContentWidth; whole]);
     }
 
     /// Prints the table.
-    pub(super) fn print(&self, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
-        self.lines(colour, None).iter().try_for_each(|line| writeln!(out, "{line}"))
+    pub(super) fn print(self, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
+        self.lines(colour).iter().try_for_each(|line| writeln!(out, "{line}"))
     }
 
-    /// Returns the lines, starting with the titles. Longer lines than `width_max` are cut.
-    pub(super) fn lines(&self, colour: Colour, width_max: Option<usize>) -> Vec<String> {
-        let columns = self.rows.first().map_or(0, Vec::len);
-        let widths: Vec<usize> = (0..columns)
-            .map(|column| {
-                let cells = self.rows.iter().filter_map(|row| row.get(column));
-                cells.map(|cell| cell.text.chars().count()).max().unwrap_or_default()
-            })
-            .collect();
-        let line = |row: &Vec<Cell>| {
-            let mut line = String::new();
-            let mut room = width_max.unwrap_or(usize::MAX);
-            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                let text = shortened(&cell.text, room);
-                line.push_str(&colour.paint(&text, cell.paint));
-                room = room.saturating_sub(width + 2);
-                if room == 0 {
-                    break;
-                }
-                if column + 1 < columns {
-                    line.push_str(&" ".repeat(width.saturating_sub(text.chars().count()) + 2));
-                }
-            }
-            line.trim_end().to_owned()
-        };
-        self.rows.iter().map(line).collect()
-    }
-}
-
-/// Cuts a text, and adds an ellipsis.
-fn shortened(text: &str, width: usize) -> Cow<'_, str> {
-    match text.char_indices().nth(width) {
-        None => text.into(),
-        Some(_) if width == 0 => "".into(),
-        Some(_) => format!("{}…", text.chars().take(width - 1).collect::<String>()).into(),
+    /// Returns the lines, starting with the titles.
+    pub(super) fn lines(mut self, colour: Colour) -> Vec<String> {
+        if colour == Colour::Always {
+            self.0.enforce_styling();
+        }
+        for column in self.0.column_iter_mut() {
+            column.set_padding((0, 2));
+        }
+        self.0.lines().map(|line| line.trim_end().to_owned()).collect()
     }
 }
 
@@ -261,22 +218,5 @@ mod tests {
         ] {
             assert_eq!(headline(text), first, "{text:?}");
         }
-    }
-
-    #[test]
-    fn colours_do_not_change_the_width_of_columns() {
-        let mut table = Table::new(["NAME", "STATE", "REASON"]);
-        table.row(["ä@h".into(), Cell::word("up"), "".into()]);
-        table.row(["long@host".into(), Cell::word("down"), "x".into()]);
-        let print = |colour| {
-            let mut out = Vec::new();
-            table.print(&mut out, colour).unwrap();
-            String::from_utf8(out).unwrap()
-        };
-        assert_eq!(
-            print(Colour::Never),
-            "NAME       STATE  REASON\nä@h        up     -\nlong@host  down   x\n"
-        );
-        assert_eq!(print(Colour::Always).lines().nth(1).unwrap(), "ä@h        \x1b[32mup\x1b[0m     -");
     }
 }

@@ -7,7 +7,13 @@ use cluster_plugin::{LookupError, LookupErrorCause, Registry, Source, open_plugi
 use cluster_sdk::ExportKind;
 use serde::Serialize;
 
-use super::{Exit, options::OptionTable, plugins::DirectoryArgs, print_error};
+use super::{
+    Exit,
+    options::OptionTable,
+    output::{Cell, Colour, Table},
+    plugins::DirectoryArgs,
+    print_error,
+};
 use crate::config::IsolationConfig;
 
 /// Lists the strategies and connectors that plugins offer, or describes one of them.
@@ -81,17 +87,14 @@ fn list(registry: &Registry, json: bool, out: &mut dyn Write) -> Result<ExitCode
         writeln!(out)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let all = || listing.strategies.iter().chain(&listing.connectors);
-    let name_width = all().map(|row| row.name.len()).max().unwrap_or_default();
-    let plugin = |row: &OfferRow<'_>| format!("{} {}", row.plugin, row.version);
-    let plugin_width = all().map(|row| plugin(row).len()).max().unwrap_or_default();
+    let mut table = Table::new([]);
     for (kind, rows) in [("strategy", &listing.strategies), ("connector", &listing.connectors)] {
-        for row in rows {
-            let (name, plugin) = (row.name, plugin(row));
-            let file = row.file.as_deref().unwrap_or("(built in)");
-            writeln!(out, "{kind:<9}  {name:<name_width$}  {plugin:<plugin_width$}  {file}")?;
+        for OfferRow { name, plugin, version, file } in rows {
+            let file = file.as_deref().unwrap_or("(built in)");
+            table.row([kind, name, &format!("{plugin} {version}"), file].map(Cell::from));
         }
     }
+    table.print(out, Colour::Never)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -224,7 +224,9 @@ impl ClusterView {
         for member in others.into_iter().chain(up).take(shown) {
             member_table::row(&mut table, member, now);
         }
-        lines.extend(table.lines(colour, Some(size.columns.into())));
+        // The name, the state and its age stay readable on a narrow terminal.
+        table.fit(size.columns, 3);
+        lines.extend(table.lines(colour));
         if shown < all {
             lines.push(format!("… and {} more", all - shown));
         }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     error::ConfigError,
     path::{Hint, Step, render},
-    schema::SchemaNode,
+    schema::Subschemas,
     serde_error::{Kind, SerdeError},
     suggestion::{nearest, suggestion},
 };
@@ -68,14 +68,14 @@ impl Recovery {
             Kind::MissingKey(key) => {
                 place.push(Step::Key(key.clone()));
                 let purpose =
-                    SchemaNode::at(&self.schema, &place).description().map(|text| format!(" ({text})"));
+                    Subschemas::at(&self.schema, &place).description().map(|text| format!(" ({text})"));
                 format!("{MISSING}{}", purpose.unwrap_or_default()).into()
             }
             Kind::UnknownVariant { found, possible } => {
                 let possible: Vec<&str> = possible.iter().map(String::as_str).collect();
                 Reason::new(format!("`{found}` is not possible here")).with_help(suggestion(found, &possible))
             }
-            Kind::NoForm => match SchemaNode::at(&self.schema, &place).forms() {
+            Kind::NoForm => match Subschemas::at(&self.schema, &place).forms() {
                 forms if forms.is_empty() => "this value is not possible".into(),
                 forms => format!("expected {}", forms.join(" or ")).into(),
             },
@@ -117,7 +117,7 @@ impl Recovery {
         if is_lost {
             table = place;
         }
-        let keys = SchemaNode::at(&self.schema, table).keys();
+        let keys = Subschemas::at(&self.schema, table).keys();
         let possible: Vec<&str> = if keys.is_empty() {
             possible.iter().map(String::as_str).collect()
         } else {
@@ -145,7 +145,7 @@ impl Recovery {
             return false;
         };
         let tries = self.touched.entry(self.original(place)).or_default();
-        let substitute = SchemaNode::at(&self.schema, place).substitutes().into_iter().nth(*tries);
+        let substitute = Subschemas::at(&self.schema, place).substitutes().into_iter().nth(*tries);
         *tries += 1;
         match (substitute, last) {
             (Some(value), _) => put(&mut self.value, parent, last, value),

@@ -1,6 +1,6 @@
-//! Reads allowed keys, descriptions and example values from a JSON schema.
+//! Walks a JSON schema, and reads allowed keys, descriptions and example values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -9,69 +9,111 @@ use super::path::Step;
 /// Maximum number of references to follow. A schema may contain itself.
 const NESTING_MAX: usize = 16;
 
-/// Subschemas that apply to one place in a config.
-#[derive(Debug, Clone)]
-pub(super) struct SchemaNode<'a> {
+/// Subschema of a [JSON schema](https://json-schema.org/draft/2020-12/json-schema-core), such as the one of a
+/// config.
+///
+/// A walk through [`branches`](Self::branches) and [`child`](Self::child) always ends, even if the schema
+/// contains itself. Limit the depth of a walk through [`properties`](Self::properties) yourself.
+#[derive(Debug, Clone, Copy)]
+pub struct SchemaNode<'a> {
     root: &'a Value,
-    schemas: Vec<&'a Value>,
+    schema: &'a Value,
+    /// Number of levels that a walk may still descend.
+    nesting: usize,
 }
 
+/// Subschemas that apply to one place in a config.
+#[derive(Debug)]
+pub(super) struct Subschemas<'a>(Vec<SchemaNode<'a>>);
+
 impl<'a> SchemaNode<'a> {
+    /// Returns the root of a schema.
+    #[must_use]
+    pub const fn new(root: &'a Value) -> Self {
+        Self { root, schema: root, nesting: NESTING_MAX }
+    }
+
+    /// Returns the value of a keyword, such as `default`.
+    #[must_use]
+    pub fn get(self, keyword: &str) -> Option<&'a Value> {
+        self.schema.get(keyword)
+    }
+
+    /// Returns the items of a keyword whose value is a list, such as `enum`.
+    pub fn list(self, keyword: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+        self.get(keyword).and_then(Value::as_array).into_iter().flatten()
+    }
+
+    /// Returns the names in `type`.
+    pub fn types(self) -> impl Iterator<Item = &'a str> {
+        self.get("type").into_iter().chain(self.list("type")).filter_map(Value::as_str)
+    }
+
+    /// Returns the subschema of a keyword, such as `items`.
+    #[must_use]
+    pub fn child(self, keyword: &str) -> Option<Self> {
+        self.descend(self.get(keyword).filter(|schema| schema.is_object())?)
+    }
+
+    /// Returns the keys of a table with their subschemas.
+    pub fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
+        let properties = self.get("properties").and_then(Value::as_object).into_iter().flatten();
+        properties.map(move |(key, schema)| (key.as_str(), self.enter(schema)))
+    }
+
+    /// Returns the subschemas that apply to the same value: the target of a `$ref` in the same schema, and the
+    /// items of `anyOf`, `oneOf` and `allOf`.
+    #[must_use]
+    pub fn branches(self) -> Vec<Self> {
+        let target =
+            self.get("$ref").and_then(|target| self.root.pointer(target.as_str()?.strip_prefix('#')?));
+        let listed = ["anyOf", "oneOf", "allOf"].into_iter().flat_map(|keyword| self.list(keyword));
+        target.into_iter().chain(listed).filter_map(|schema| self.descend(schema)).collect()
+    }
+
+    /// Returns this subschema, followed by its branches at any depth.
+    #[must_use]
+    pub fn expanded(self) -> Vec<Self> {
+        std::iter::once(self).chain(self.branches().into_iter().flat_map(Self::expanded)).collect()
+    }
+
+    fn descend(self, schema: &'a Value) -> Option<Self> {
+        Some(Self { schema, nesting: self.nesting.checked_sub(1)?, ..self })
+    }
+
+    fn enter(self, schema: &'a Value) -> Self {
+        Self { schema, ..Self::new(self.root) }
+    }
+
+    fn step(self, step: &Step) -> Option<Self> {
+        let (own, others) = match step {
+            Step::Key(key) => (self.get("properties").and_then(|all| all.get(key)), "additionalProperties"),
+            Step::Index(index) => (self.list("prefixItems").nth(*index), "items"),
+        };
+        own.or_else(|| self.get(others)).map(|schema| self.enter(schema))
+    }
+}
+
+impl<'a> Subschemas<'a> {
     /// Returns the place at the end of a path.
     pub(super) fn at(root: &'a Value, steps: &[Step]) -> Self {
-        let whole = Self { root, schemas: vec![root] }.expanded();
-        steps.iter().fold(whole, |place, step| place.child(step))
-    }
-
-    fn child(&self, step: &Step) -> Self {
-        let step_into = |schema: &'a Value| match step {
-            Step::Key(key) => {
-                let own = schema.get("properties").and_then(|properties| properties.get(key));
-                own.or_else(|| schema.get("additionalProperties"))
-            }
-            Step::Index(index) => {
-                let own = schema.get("prefixItems").and_then(|items| items.get(*index));
-                own.or_else(|| schema.get("items"))
-            }
-        };
-        Self { root: self.root, schemas: self.schemas.iter().copied().filter_map(step_into).collect() }
-            .expanded()
-    }
-
-    /// Follows references and alternatives.
-    fn expanded(&self) -> Self {
-        let mut expanded = Vec::new();
-        for schema in &self.schemas {
-            self.expand(schema, NESTING_MAX, &mut expanded);
-        }
-        Self { root: self.root, schemas: expanded }
-    }
-
-    fn expand(&self, schema: &'a Value, nesting: usize, into: &mut Vec<&'a Value>) {
-        let Some(nesting) = nesting.checked_sub(1) else {
-            return;
-        };
-        into.push(schema);
-        let referred = schema.get("$ref").and_then(Value::as_str).and_then(|target| target.strip_prefix('#'));
-        if let Some(target) = referred.and_then(|pointer| self.root.pointer(pointer)) {
-            self.expand(target, nesting, into);
-        }
-        for word in ["anyOf", "oneOf", "allOf"] {
-            for alternative in schema.get(word).and_then(Value::as_array).into_iter().flatten() {
-                self.expand(alternative, nesting, into);
-            }
-        }
+        Self(steps.iter().fold(SchemaNode::new(root).expanded(), |parents, step| {
+            parents
+                .into_iter()
+                .filter_map(|parent| parent.step(step))
+                .flat_map(SchemaNode::expanded)
+                .collect()
+        }))
     }
 
     /// Returns the allowed keys of a table.
     pub(super) fn keys(&self) -> BTreeSet<&'a str> {
-        let properties = self.schemas.iter().filter_map(|schema| schema.get("properties")?.as_object());
-        properties.flat_map(|properties| properties.keys().map(String::as_str)).collect()
+        self.0.iter().flat_map(|schema| schema.properties()).map(|(key, _)| key).collect()
     }
 
     /// Returns the first line of the documentation of the field, without a sentence that continues in the next line.
     pub(super) fn description(&self) -> Option<&'a str> {
-        let text = self.schemas.first()?.get("description")?.as_str()?;
+        let text = self.0.first()?.get("description")?.as_str()?;
         let line = text.lines().next().filter(|line| !line.is_empty())?;
         let is_cut = !line.ends_with('.') && text.lines().nth(1).is_some_and(|next| !next.is_empty());
         Some(line.rsplit_once(". ").filter(|_| is_cut).map_or(line, |(sentences, _)| sentences))
@@ -79,27 +121,26 @@ impl<'a> SchemaNode<'a> {
 
     /// Describes the allowed values.
     pub(super) fn forms(&self) -> Vec<String> {
-        let mut forms: BTreeMap<String, ()> = BTreeMap::new();
-        for schema in &self.schemas {
-            let constants = schema.get("enum").and_then(Value::as_array).into_iter().flatten();
-            let constants: Vec<String> = constants.chain(schema.get("const")).map(Value::to_string).collect();
-            if !constants.is_empty() {
-                forms.extend(constants.into_iter().map(|constant| (constant, ())));
-                continue;
+        let mut forms = BTreeSet::new();
+        for &schema in &self.0 {
+            let constants: Vec<_> =
+                schema.list("enum").chain(schema.get("const")).map(Value::to_string).collect();
+            if constants.is_empty() {
+                forms.extend(schema.types().filter_map(|name| form(name, schema)));
             }
-            forms.extend(types(schema).filter_map(|name| Some((form(name, schema)?, ()))));
+            forms.extend(constants);
         }
-        forms.into_keys().collect()
+        forms.into_iter().collect()
     }
 
     /// Returns candidates that may replace an invalid or missing value, from the most likely one.
     pub(super) fn substitutes(&self) -> Vec<Value> {
         let mut values: Vec<Value> = Vec::new();
-        for schema in &self.schemas {
+        for &schema in &self.0 {
             let given = ["default", "const"].into_iter().filter_map(|word| schema.get(word));
-            let lists = ["enum", "examples"].into_iter().filter_map(|word| schema.get(word)?.as_array());
-            values.extend(given.chain(lists.filter_map(|list| list.first())).cloned());
-            values.extend(types(schema).filter_map(|name| substitute(name, schema)));
+            let listed = ["enum", "examples"].into_iter().filter_map(|word| schema.list(word).next());
+            values.extend(given.chain(listed).cloned());
+            values.extend(schema.types().filter_map(|name| substitute(name, schema)));
         }
         // Some types check more than their schema, such as names of nodes and addresses.
         values.extend([
@@ -122,13 +163,7 @@ impl<'a> SchemaNode<'a> {
     }
 }
 
-fn types(schema: &Value) -> impl Iterator<Item = &str> {
-    let names = schema.get("type");
-    let list = names.and_then(Value::as_array).into_iter().flatten();
-    names.into_iter().chain(list).filter_map(Value::as_str)
-}
-
-fn form(name: &str, schema: &Value) -> Option<String> {
+fn form(name: &str, schema: SchemaNode<'_>) -> Option<String> {
     Some(match name {
         "string" => "a string".to_owned(),
         "integer" => "a whole number".to_owned(),
@@ -136,8 +171,7 @@ fn form(name: &str, schema: &Value) -> Option<String> {
         "boolean" => "true or false".to_owned(),
         "array" => "a list".to_owned(),
         "object" => {
-            let required = schema.get("required").and_then(Value::as_array).into_iter().flatten();
-            let keys: Vec<&str> = required.filter_map(Value::as_str).collect();
+            let keys: Vec<&str> = schema.list("required").filter_map(Value::as_str).collect();
             if keys.is_empty() {
                 "a table".to_owned()
             } else {
@@ -148,7 +182,7 @@ fn form(name: &str, schema: &Value) -> Option<String> {
     })
 }
 
-fn substitute(name: &str, schema: &Value) -> Option<Value> {
+fn substitute(name: &str, schema: SchemaNode<'_>) -> Option<Value> {
     Some(match name {
         "string" => match schema.get("format").and_then(Value::as_str) {
             Some("ipv4" | "ip") => json!("0.0.0.0"),

@@ -39,8 +39,8 @@ fn table_fits_the_terminal() {
     expect![[r#"
         3 members: 2 up, 1 down
 
-        NAME         STATE  SINCE  TOPOLOGIES
-        n1@10.0.0.7  down   58s    gossip me…
+        NAME         STATE  SINCE  …  …  …  …
+        n1@10.0.0.7  down   58s    …  …  …  …
         … and 2 more
     "#]]
     .assert_eq(&shown(&watch, 5, 37));
@@ -49,8 +49,8 @@ fn table_fits_the_terminal() {
         3 members: 2 up, 1 down
         the daemon stopped; this is the state of 3s ago; trying again
 
-        NAME         STATE  SINCE  TOPOLOGIES        INCARNATION  AD…
-        n1@10.0.0.7  down   58s    gossip mesh=down  17           10…
+        NAME         STATE  SINCE  TOPOLO…  INCARN…  ADDRE…  REASON
+        n1@10.0.0.7  down   58s    gossip…  17       10.0.…  conne…
         … and 2 more
     "#]]
     .assert_eq(&shown(&watch, 6, 61));
