@@ -1,9 +1,11 @@
 //! `cluster-host check`: all errors in a configuration file.
 
+mod snippet;
+
 use std::{
     collections::BTreeSet,
     fmt,
-    io::Write,
+    io::{self, IsTerminal as _, Write},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -15,6 +17,7 @@ use serde::Serialize;
 
 use super::{
     Exit,
+    output::Colour,
     plugins::{self, DirectoryArgs},
 };
 use crate::config::{self, Config, Diagnostic, LoadedConfig};
@@ -25,7 +28,8 @@ Examples:
   cluster-host check --config cluster.toml --plugins /usr/lib/cluster-host/plugins
   cluster-host check --config cluster.toml --json
 
-Each error is one line on standard output: FILE:LINE: message. Warnings go to standard error.
+On a terminal, each error is shown with its place in the file. Otherwise it is one line on
+standard output: FILE:LINE: message. Warnings go to standard error.
 The exit code is 0 if the configuration is valid, and 1 if it is not.";
 
 /// Check a configuration file and print all errors
@@ -40,6 +44,14 @@ pub(super) struct CheckArgs {
     /// Print one JSON object: {valid, errors, warnings, summary}
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Format {
+    Json,
+    /// One line for each error, which programs and editors can read.
+    Lines,
+    Snippets(Colour),
 }
 
 /// JSON output.
@@ -79,15 +91,23 @@ struct Summary<'a> {
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // Errors of the plugin directory are reported if a topology needs a plugin.
     let mut registry = plugins::registry(&args.directory.plugins)?;
-    report(&args.config, &mut registry, args.json, out)
+    let format = match (args.json, io::stdout().is_terminal()) {
+        (true, _) => Format::Json,
+        (false, true) => Format::Snippets(Colour::of_stdout()),
+        (false, false) => Format::Lines,
+    };
+    report(&args.config, &mut registry, format, out)
 }
 
-fn report(path: &Path, registry: &mut Registry, as_json: bool, out: &mut dyn Write) -> Result<ExitCode> {
+fn report(path: &Path, registry: &mut Registry, format: Format, out: &mut dyn Write) -> Result<ExitCode> {
     let checked = config::check(path, &|name| std::env::var(name).ok(), registry);
-    if as_json {
-        print_json(&checked, out)?;
-    } else {
-        print_text(&checked, out)?;
+    match format {
+        Format::Json => print_json(&checked, out)?,
+        Format::Lines => print_text(&checked, &Diagnostic::to_string, out)?,
+        Format::Snippets(colour) => {
+            let text = config::read(path).unwrap_or_default();
+            print_text(&checked, &|diagnostic| snippet::render(diagnostic, &text, colour) + "\n", out)?;
+        }
     }
     Ok(if checked.is_ok() { Exit::Success } else { Exit::Negative }.into())
 }
@@ -104,16 +124,20 @@ fn print_json(checked: &Result<LoadedConfig, Vec<Diagnostic>>, out: &mut dyn Wri
     Ok(writeln!(out)?)
 }
 
-fn print_text(checked: &Result<LoadedConfig, Vec<Diagnostic>>, out: &mut dyn Write) -> Result<()> {
+fn print_text(
+    checked: &Result<LoadedConfig, Vec<Diagnostic>>,
+    render: &dyn Fn(&Diagnostic) -> String,
+    out: &mut dyn Write,
+) -> Result<()> {
     match checked {
         Ok(loaded) => {
             #[expect(clippy::print_stderr, reason = "the standard output has only the result")]
-            config::warnings(loaded).iter().for_each(|warning| eprintln!("{warning}"));
+            config::warnings(loaded).iter().for_each(|warning| eprintln!("{}", render(warning)));
             writeln!(out, "ok: {}", Summary::of(&loaded.config))?;
         }
         Err(errors) => {
             for error in errors {
-                writeln!(out, "{error}")?;
+                writeln!(out, "{}", render(error))?;
             }
         }
     }

@@ -43,6 +43,8 @@ pub struct Diagnostic {
     pub message: String,
     /// Suggested fix.
     pub help: Option<String>,
+    /// Position of the key in the file, in bytes.
+    pub(crate) offset: Option<usize>,
 }
 
 /// Severity of a [`Diagnostic`].
@@ -104,9 +106,9 @@ pub struct LoadedConfig {
     spans: SpanMap,
 }
 
-/// Line of each key.
+/// Line and byte offset of each key.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SpanMap(BTreeMap<String, usize>);
+pub(super) struct SpanMap(BTreeMap<String, (usize, usize)>);
 
 impl Diagnostic {
     /// Creates an error about the complete file.
@@ -119,6 +121,7 @@ impl Diagnostic {
             path: String::new(),
             message,
             help: None,
+            offset: None,
         }
     }
 
@@ -217,7 +220,7 @@ impl LoadedConfig {
     /// Returns the line of a key. If the key is not in the file, returns the line of its table.
     #[must_use]
     pub fn line_of(&self, path: &str) -> Option<usize> {
-        self.spans.line_of(path)
+        self.spans.position_of(path).map(|(line, _)| line)
     }
 
     /// Creates an error about a key.
@@ -227,18 +230,19 @@ impl LoadedConfig {
         let line = (!self.spans.0.is_empty()).then(|| self.line_of(path).unwrap_or(1));
         let mut error = Diagnostic::about_file(&self.file, line, message.into());
         path.clone_into(&mut error.path);
+        error.offset = self.spans.position_of(path).map(|(_, offset)| offset);
         error
     }
 }
 
 impl SpanMap {
-    pub(super) fn insert(&mut self, path: String, line: usize) {
-        self.0.insert(path, line);
+    pub(super) fn insert(&mut self, path: String, line: usize, offset: usize) {
+        self.0.insert(path, (line, offset));
     }
 
-    fn line_of(&self, path: &str) -> Option<usize> {
+    fn position_of(&self, path: &str) -> Option<(usize, usize)> {
         let containing = self.0.iter().filter(|(known, _)| contains(known, path));
-        containing.max_by_key(|(known, _)| known.len()).map(|(_, line)| *line)
+        containing.max_by_key(|(known, _)| known.len()).map(|(_, position)| *position)
     }
 }
 

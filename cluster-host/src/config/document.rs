@@ -27,7 +27,7 @@ impl Document {
     pub(super) fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, (usize, String)> {
         let starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
         let (mut spans, errors) = (SpanMap::default(), Vec::new());
-        spans.insert(String::new(), 1);
+        spans.insert(String::new(), 1, 0);
         let mut reader = DocumentReader { expander: Expander::new(env), starts, spans, errors };
         let table = DeTable::parse(text).map_err(|err| {
             let line = err.span().map_or(1, |span| reader.line(span.start));
@@ -47,8 +47,8 @@ impl DocumentReader<'_> {
         let mut map = Map::new();
         for (key, value) in table {
             let path = key_path(path, key.get_ref());
-            let line = self.line(key.span().start);
-            self.spans.insert(path.clone(), line);
+            let offset = key.span().start;
+            self.spans.insert(path.clone(), self.line(offset), offset);
             let value = self.value(value.get_ref(), &path);
             map.insert(key.get_ref().clone().into_owned(), value);
         }
@@ -76,8 +76,8 @@ impl DocumentReader<'_> {
                 let mut list = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     let path = format!("{path}[{index}]");
-                    let line = self.line(item.span().start);
-                    self.spans.insert(path.clone(), line);
+                    let offset = item.span().start;
+                    self.spans.insert(path.clone(), self.line(offset), offset);
                     list.push(self.value(item.get_ref(), &path));
                 }
                 Value::Array(list)

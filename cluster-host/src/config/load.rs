@@ -270,7 +270,7 @@ fn may_concern_plugins(error: &ConfigError) -> bool {
 }
 
 /// Returns the text of a file, or why it cannot be used.
-pub(super) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
     if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
         return Err("this is a directory, not a file".to_owned());

@@ -68,7 +68,7 @@ pub use self::{
 };
 pub(crate) use self::{
     inline::inline,
-    load::{check_json, pin_and_validate},
+    load::{check_json, pin_and_validate, read},
     node::{ATTRIBUTES_MAX, attribute_error, description_bytes},
     validate::load_reason,
 };

@@ -42,10 +42,10 @@ mod picky {
 
 /// Checks a configuration with the built-in connectors and the strategy `picky`.
 fn run(text: &str) -> (ExitCode, String) {
-    run_as(text, false)
+    run_as(text, Format::Lines)
 }
 
-fn run_as(text: &str, as_json: bool) -> (ExitCode, String) {
+fn run_as(text: &str, format: Format) -> (ExitCode, String) {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("host.toml");
     fs::write(&path, text).unwrap();
@@ -53,7 +53,7 @@ fn run_as(text: &str, as_json: bool) -> (ExitCode, String) {
     let mut registry =
         registry.with_builtin(crate::connectors::plugin()).unwrap().with_builtin(picky::plugin()).unwrap();
     let mut out = Vec::new();
-    let code = report(&path, &mut registry, as_json, &mut out).unwrap();
+    let code = report(&path, &mut registry, format, &mut out).unwrap();
     let out = String::from_utf8(out).unwrap();
     (code, out.replace(&scratch.path().display().to_string(), "DIR"))
 }
@@ -188,7 +188,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
 #[test]
 fn a_missing_file_is_one_error() {
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), false, &mut out).unwrap();
+    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), Format::Lines, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         /no/such.toml: cannot open the file: No such file or directory (os error 2)
@@ -198,7 +198,7 @@ fn a_missing_file_is_one_error() {
 
 #[track_caller]
 fn check_json(text: &str, code: ExitCode, expected: &Expect) {
-    let (ended, out) = run_as(text, true);
+    let (ended, out) = run_as(text, Format::Json);
     let _object: serde_json::Value = serde_json::from_str(&out).unwrap();
     expected.assert_eq(&out);
     assert_eq!(ended, code);
@@ -330,7 +330,7 @@ fn json_contains_syntax_errors_and_missing_files() {
         "#]],
     );
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), true, &mut out).unwrap();
+    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), Format::Json, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         {
@@ -349,4 +349,25 @@ fn json_contains_syntax_errors_and_missing_files() {
         }
     "#]]
     .assert_eq(&String::from_utf8(out).unwrap());
+}
+
+#[test]
+fn snippets_mark_the_key_and_show_no_secret() {
+    let snippets = |text| run_as(text, Format::Snippets(Colour::Never)).1;
+    let text = "[topologies.one]\nstrategy = 'picky'\nconnect = 'none'\n\
+                config = { hosts = ['hunter2.ä'], secrt = \"hunter2\" } # was hunter1\n";
+    expect![[r#"
+        error: topologies.one.config.secrt: unknown key
+         --> DIR/host.toml:4:27
+          |
+        4 | config = { hosts = ["…"], secrt = "…" } 
+          |                           ^^^^^
+          |
+          = help: possible: `hosts`, `interval`
+
+    "#]]
+    .assert_eq(&snippets(text));
+    let invalid = snippets("\nsecret = hunter2\n");
+    assert!(invalid.contains("invalid TOML") && invalid.contains("--> DIR/host.toml:2"), "{invalid}");
+    assert!(!invalid.contains("hunter2"), "{invalid}");
 }

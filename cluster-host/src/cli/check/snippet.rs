@@ -1,0 +1,51 @@
+//! Shows an error of a configuration with its line, for a terminal.
+
+use std::ops::Range;
+
+use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
+use toml_parser::{Source, lexer::TokenKind};
+
+use crate::{
+    cli::output::Colour,
+    config::{Diagnostic, Severity},
+};
+
+/// Renders a diagnostic about the file with this text.
+pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> String {
+    let Diagnostic { severity, file, line, path, message, help, offset, .. } = diagnostic;
+    let level = if *severity == Severity::Error { Level::ERROR } else { Level::WARNING };
+    let title =
+        level.primary_title(if path.is_empty() { message.clone() } else { format!("{path}: {message}") });
+    let file = file.to_string_lossy();
+    // A syntax error has no offset. Its line is not shown, because it can be a secret without quotes.
+    let group = match (*line, offset.and_then(|offset| redacted_line(text, offset))) {
+        (Some(line), Some((source, key))) => {
+            let snippet = Snippet::source(source).path(file).line_start(line);
+            title.element(snippet.annotation(AnnotationKind::Primary.span(key)))
+        }
+        (Some(line), None) => title.element(Origin::path(file).line(line)),
+        (None, _) => title.element(Origin::path(file)),
+    };
+    let renderer = if colour == Colour::Always { Renderer::styled() } else { Renderer::plain() };
+    renderer.render(&[group.elements(help.iter().map(|help| Level::HELP.message(help)))])
+}
+
+/// Returns the line with the token at an offset, and the place of that token in the line. Strings and comments
+/// are left out, because any of them can be a secret.
+fn redacted_line(text: &str, offset: usize) -> Option<(String, Range<usize>)> {
+    let (mut line, mut place) = (String::new(), None);
+    for token in Source::new(text).lex() {
+        let (start, span) = (line.len(), token.span().start()..token.span().end());
+        match token.kind() {
+            TokenKind::Newline if place.is_some() => break,
+            TokenKind::Newline => line.clear(),
+            TokenKind::Comment => {}
+            kind if kind.encoding().is_some() => line.push_str("\"…\""),
+            _ => line.push_str(text.get(span.clone())?),
+        }
+        if span.start == offset && start < line.len() {
+            place = Some(start..line.len());
+        }
+    }
+    Some((line, place?))
+}
