@@ -79,7 +79,7 @@ fn servers(text: &str) -> Result<Vec<SocketAddr>, ResolvConfError> {
             match words.next().unwrap_or_default().parse::<Nameserver>() {
                 Ok(server) => servers.push(server.address()),
                 Err(source) => {
-                    first_error = first_error.or(Some(ResolvConfError::InvalidServer { line, source }))
+                    first_error = first_error.or(Some(ResolvConfError::InvalidServer { line, source }));
                 }
             }
         }
