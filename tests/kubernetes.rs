@@ -18,7 +18,7 @@ use test_apiserver::{
     ApiServer, Served, ServiceAccount,
     objects::{Endpoint, Slice, slice},
 };
-use test_support::DEADLINE;
+use test_support::wait_until;
 
 use crate::host::{Host, K8S, Launch, Plugins, cluster_host, outcome};
 
@@ -43,7 +43,7 @@ impl Site {
     pub(crate) fn new() -> Self {
         let api = ApiServer::new();
         api.accept_tokens(&[TOKEN]);
-        let served = api.serve_tls();
+        let served = Served::tls(&api);
         Self::with(api, served)
     }
 
@@ -89,7 +89,7 @@ impl Site {
     /// Waits until a watch is open. From then on, the daemon receives each change.
     #[track_caller]
     pub(crate) fn await_watch(&self) {
-        self.api.wait_for("a watch", DEADLINE, |api| api.watches() == 1);
+        wait_until("a watch", || self.api.watches() == 1);
     }
 
     /// Starts a daemon, and waits until it has found these nodes.

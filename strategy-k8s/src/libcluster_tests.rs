@@ -134,7 +134,7 @@ fn sends_the_selectors_and_the_namespace() {
         for (options, plural, selector) in rows {
             let server = ApiServer::new();
             let config = config(options.clone());
-            let recorder = follow(&server.service(), &config, None);
+            let recorder = follow(&server, &config, None);
             recorder.until("the watch", |_| server.watches() == 1).await;
             let namespace = options["kubernetes_namespace"].as_str().unwrap_or("demo");
             let version = if config.kubernetes_use_cached_resources { "0" } else { "" };
@@ -172,13 +172,12 @@ fn all_lookup_modes_find_the_same_nodes() {
         server.apply(slice.to_endpoints());
         server.apply(slice);
         let expected = ["myapp@10.0.0.1", "myapp@10.0.0.2"];
-        let by_slices = follow(&server.service(), &config(json!({})), None);
+        let by_slices = follow(&server, &config(json!({})), None);
         by_slices.until_nodes(&expected).await;
-        let by_pods =
-            follow(&server.service(), &config(json!({ "kubernetes_ip_lookup_mode": "pods" })), None);
+        let by_pods = follow(&server, &config(json!({ "kubernetes_ip_lookup_mode": "pods" })), None);
         by_pods.until_nodes(&expected).await;
         server.without_slices();
-        let by_endpoints = follow(&server.service(), &config(json!({})), None);
+        let by_endpoints = follow(&server, &config(json!({})), None);
         by_endpoints.until_nodes(&expected).await;
         let all: BTreeSet<_> = expected.iter().map(|name| (*name).to_owned()).collect();
         assert_eq!(

@@ -52,8 +52,10 @@ impl Daemon {
                 driven.0.borrow_mut().handle_timeout(now());
             }
         });
-        follow_as(daemon.clone(), &server.service(), &config(all), None);
-        server.until(|server| !server.requests().is_empty()).await;
+        follow_as(daemon.clone(), server, &config(all), None);
+        while server.requests().is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
         sleep(REPORT_DELAY).await;
         daemon
     }

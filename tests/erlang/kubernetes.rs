@@ -27,7 +27,7 @@ impl Cluster {
     fn new() -> Self {
         let api = ApiServer::new();
         api.accept_tokens(&[TOKEN]);
-        let served = api.serve_tls();
+        let served = Served::tls(&api);
         let account = ServiceAccount::new(&served, "demo", TOKEN);
         let strategy = format!(
             "strategy = \"kubernetes\"\nconfig = {{ kubernetes_node_basename = \"app\", kubernetes_service_name = \"app\", \

@@ -4,6 +4,7 @@ use std::{net::TcpListener, path::PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use tempfile::TempDir;
+use test_apiserver::Served;
 
 use super::{A, B, Site, TOKEN, config, relay::Relay, wait_health};
 use crate::host::private_directory;
@@ -95,7 +96,7 @@ fn uses_a_kubeconfig() {
     let host = site.start_with_access("", &kubeconfig.option());
     host.wait_up(&[A, B]);
     wait_health(&host, "running", &[]);
-    assert_eq!(site.api.requests()[0].namespace(), Some("demo"));
+    assert_eq!(site.api.requests()[0].namespace.as_deref(), Some("demo"));
     assert_eq!(site.api.count(|request| !request.has_token(TOKEN)), 0);
 }
 
@@ -140,7 +141,7 @@ fn waits_for_a_valid_kubeconfig() {
 fn refuses_a_kubeconfig_without_tls() {
     let site = Site::new();
     site.publish([A, B]);
-    let plain = site.api.serve_http();
+    let plain = Served::http(&site.api);
     let kubeconfig = Kubeconfig::of(&site).with(&site.served.url(), &plain.url());
     let host = site.start_with_access("", &kubeconfig.option());
     wait_health(&host, "degraded", &["TLS", "insecure_skip_tls_verify"]);

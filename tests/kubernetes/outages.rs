@@ -1,6 +1,6 @@
 //! Failures of the API server disconnect no node, and are reported.
 
-use test_apiserver::{Kind, Verb};
+use test_apiserver::Kind;
 
 use super::{A, B, C, Site, check_no_node_lost, pods, reasons, run, wait_health};
 
@@ -90,9 +90,5 @@ fn reports_errors_of_the_api_server() {
     }
     check_no_node_lost(&host);
     assert!(reasons(&host).len() >= 3, "{:?}", reasons(&host));
-    assert_eq!(
-        site.api
-            .count(|request| request.kind != Some(Kind::EndpointSlice) || request.verb == Some(Verb::Watch)),
-        0
-    );
+    assert_eq!(site.api.count(|request| request.kind != Some(Kind::EndpointSlice) || request.is_watch()), 0);
 }

@@ -144,7 +144,7 @@ fn uses_endpoints_with_the_role_of_libcluster() {
 #[test]
 fn prints_a_cluster_role_for_all_namespaces() {
     let site = Site::new();
-    site.api.allow_only_namespace(NAMESPACE);
+    site.api.deny_cluster_scope();
     let host = site.start("kubernetes_namespace = \"*\"\n");
     wait_health(&host, "denied", &["in all namespaces", "kind: ClusterRoleBinding"]);
     check_yaml(&yaml(&host), ["ClusterRole", "ClusterRoleBinding"]);

@@ -1,6 +1,6 @@
 //! Verification of the API server's certificate.
 
-use test_apiserver::ApiServer;
+use test_apiserver::{ApiServer, Served};
 
 use super::{A, B, C, Site, check_no_node_lost, reasons, relay::Relay, wait_health};
 
@@ -8,7 +8,7 @@ use super::{A, B, C, Site, check_no_node_lost, reasons, relay::Relay, wait_healt
 /// [`continues_with_a_replaced_ca_file`] replaces the CA.
 #[test]
 fn refuses_a_certificate_of_another_ca() {
-    let (site, foreign) = (Site::new(), ApiServer::new().serve_tls());
+    let (site, foreign) = (Site::new(), Served::tls(&ApiServer::new()));
     site.publish([A, B]);
     site.account.write_ca(&foreign.ca_pem());
     let host = site.start("");
@@ -56,7 +56,7 @@ fn skips_verification_only_if_configured() {
     let host = site.start("insecure_skip_tls_verify = true\n");
     host.wait_up(&[A, B]);
 
-    let plain = site.api.serve_http();
+    let plain = Served::http(&site.api);
     let options = format!(
         "kubernetes_service_account_path = {:?}\nkubernetes_master = \"{}\"\n",
         site.account.path(),

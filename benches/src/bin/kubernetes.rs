@@ -215,7 +215,7 @@ fn idle(table: &mut Table) -> Result<()> {
     let without_topology = empty.host_at("no-topology", Topology::None)?;
     let hosts = [(&few, few.host(Topology::Kubernetes)?), (&many, many.host(Topology::Kubernetes)?)];
     for (lab, _host) in &hosts {
-        lab.server.wait_for("the watch", PATIENCE, |server| server.watches() == 1);
+        test_support::wait_until("the watch", || lab.server.watches() == 1);
         lab.server.forget_requests();
     }
     pause(WATCH);
@@ -272,7 +272,7 @@ impl Lab {
         for slice in slices_of(NAMESPACE, SERVICE, pods) {
             server.apply(slice);
         }
-        let served = server.serve_tls();
+        let served = Served::tls(&server);
         let account = ServiceAccount::new(&served, NAMESPACE, "benchmark");
         let scratch = tempfile::tempdir()?;
         let plugins = scratch.path().join("plugins");
@@ -365,7 +365,7 @@ impl Lab {
         });
         let lines = Lines::timed(lines);
         lines.wait("the first list of the plain watch", |line| line == "listed")?;
-        self.server.wait_for("both watches", PATIENCE, |server| server.watches() == 2);
+        test_support::wait_until("both watches", || self.server.watches() == 2);
         Ok(lines)
     }
 
@@ -397,20 +397,16 @@ impl Lab {
             "kubernetes_service_account_path": self.account.path(),
         });
         self.server.forget_requests();
-        let server = self.server.clone();
-        let arrival = thread::spawn(move || {
-            server.wait_for("the list", PATIENCE, |server| server.count(SeenRequest::is_list) > 0);
-            wall()
-        });
         let setting = TestOptions { log_level: LevelFilter::ERROR, ..TestOptions::default() };
         let host = setting.strategy::<strategy_k8s::Kubernetes>(config)?;
         let Report::Reset(view) = host.next_report()? else {
             return Err("the first report is not a complete list".into());
         };
-        let end = wall();
-        let arrived = arrival.join().map_err(|_panic| "the strategy did not request the list")?;
+        let end = test_support::now();
+        let list = self.server.requests().into_iter().find(SeenRequest::is_list);
+        let arrived = list.ok_or("the strategy did not request the list")?.received_at;
         if view.nodes.len() == self.pods {
-            Ok(nanoseconds_between(arrived, end))
+            Ok(end.duration_since(arrived).as_secs_f64() * 1e9)
         } else {
             Err(format!("the report has {} of {} pods", view.nodes.len(), self.pods).into())
         }

@@ -14,7 +14,7 @@ use std::{
 use benches::{PATIENCE, Process, Table, pause, wall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
-use test_apiserver::{ApiServer, ServiceAccount, objects::slices_of};
+use test_apiserver::{ApiServer, Served, ServiceAccount, objects::slices_of};
 use test_support::server::{Reply, Server};
 
 /// Period in which the idle CPU time is measured. Strategies that poll do so about twice in it.
@@ -47,7 +47,7 @@ fn measure(table: &Table, members: usize) -> Result<()> {
     for slice in slices_of("shop", "app", members) {
         api.apply(slice);
     }
-    let served = api.serve_tls();
+    let served = Served::tls(&api);
     let account = ServiceAccount::new(&served, "shop", "benchmark");
     let kubernetes = format!(
         "kubernetes_node_basename = 'app', kubernetes_service_name = 'app', kubernetes_master = {:?}, \

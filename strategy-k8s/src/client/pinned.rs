@@ -87,7 +87,8 @@ mod tests {
     use http::Request;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
     use serde_json::json;
-    use test_apiserver::{ApiServer, ServiceAccount};
+    use test_apiserver::{ApiServer, Served, ServiceAccount};
+    use test_support::server::Pem;
     use tokio::sync::mpsc;
 
     use crate::{client::ClientConfig, environment::PodEnvironment};
@@ -106,7 +107,8 @@ mod tests {
 
     /// Sends a request to a server with this certificate. Returns the error, or an empty text.
     async fn request((certificate, key): &(String, String), trusted: &str) -> String {
-        let server = ApiServer::new().serve_tls_as(certificate, key, certificate);
+        let pem = Pem { certificate: certificate.clone(), key: key.clone() };
+        let server = Served::self_signed(&ApiServer::new(), &pem);
         let account = ServiceAccount::new(&server, "demo", "token");
         account.remove("ca.crt");
         account.write("peers.pem", trusted);

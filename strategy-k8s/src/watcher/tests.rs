@@ -7,7 +7,6 @@ use serde_json::json;
 use test_apiserver::{
     ApiServer, Fault, Kind as Resource, Replay, Verb,
     objects::{Endpoint, Slice, slice},
-    recordings::Recordings,
 };
 use tokio::time::sleep;
 
@@ -36,7 +35,7 @@ fn change_without_event(server: &ApiServer, pods: Slice) {
 }
 
 async fn begin(server: &ApiServer) -> Recorder {
-    let recorder = follow(&server.service(), &config(json!({})), None);
+    let recorder = follow(server, &config(json!({})), None);
     recorder.until("the watch", |request| request.is_healthy() && server.watches() == 1).await;
     recorder
 }
@@ -76,20 +75,15 @@ fn reports_a_complete_list_and_then_only_changes() {
 #[test]
 fn follows_the_recording_of_a_real_server() {
     simulate(async || {
-        let recordings = Recordings::bundled();
         let files = [
             "endpointslices-list.json",
             "watch-endpointslices.jsonl",
             "watch-endpointslices-410.jsonl",
             "endpointslices-list.json",
         ];
-        let replay = Replay::new(&recordings, &files);
+        let replay = Replay::new(&files);
         let recorder = follow(&replay, &config(json!({})), None);
-        recorder
-            .until("the second list", |_| {
-                replay.requests().iter().filter(|request| request.is_list()).count() == 2
-            })
-            .await;
+        recorder.until("the second list", |_| replay.is_finished()).await;
         sleep(Duration::from_secs(1)).await;
         expect_test::expect![[r#"
             0.000 Complete ["myapp@10.244.1.10", "myapp@10.244.1.12", "myapp@10.244.1.13", "myapp@10.244.2.11", "myapp@10.244.2.14", "myapp@10.244.2.19", "myapp@192.0.2.11", "myapp@198.51.100.7", "myapp@198.51.100.8", "myapp@198.51.100.9"]
@@ -207,7 +201,7 @@ fn checks_a_refusal_again_while_the_server_starts() {
         simulate(async || {
             let server = server(&["10.0.0.1", "10.0.0.2"]);
             server.apply(pods(&["10.0.0.1"]).to_endpoints());
-            let recorder = follow(&server.service(), &config(json!({ "poll": poll })), None);
+            let recorder = follow(&server, &config(json!({ "poll": poll })), None);
             recorder.until_nodes(&[A, B]).await;
             server.fail(Fault::Reset);
             server.tear_watches();
@@ -249,7 +243,7 @@ fn uses_endpoints_while_slices_are_forbidden() {
                 slice("demo", "x").service("other").endpoint(Endpoint::ready("10.0.0.8")).to_endpoints(),
             );
             server.deny(Resource::EndpointSlice, Verb::List);
-            let recorder = follow(&server.service(), &config(options.clone()), None);
+            let recorder = follow(&server, &config(options.clone()), None);
             recorder.until_nodes(&[A, B]).await;
             assert!(recorder.node(A).is_ready() && !recorder.node(B).is_ready());
             recorder.until("the watch", |request| request.is_healthy() && server.watches() == 1).await;
@@ -281,7 +275,7 @@ fn the_note_follows_each_change_of_the_role() {
             if !may_watch {
                 server.deny(Resource::Endpoints, Verb::Watch);
             }
-            let recorder = follow(&server.service(), &config(json!({ "poll": poll })), None);
+            let recorder = follow(&server, &config(json!({ "poll": poll })), None);
             recorder.until_nodes(&[A]).await;
             sleep(Duration::from_secs(10)).await;
             server.deny(Resource::EndpointSlice, Verb::List);
@@ -306,10 +300,10 @@ fn endpoints_of_the_other_family_rename_no_node() {
         let server = server(&["10.0.0.1"]);
         server.apply(pods(&[]).to_endpoints());
         server.deny(Resource::EndpointSlice, Verb::List);
-        let configured = follow(&server.service(), &config(json!({ "prefer": "ipv4" })), None);
+        let configured = follow(&server, &config(json!({ "prefer": "ipv4" })), None);
         configured.until("the watch", |_| server.watches() == 1).await;
         server.allow(Resource::EndpointSlice, Verb::List);
-        let running = follow(&server.service(), &config(json!({ "poll": true })), None);
+        let running = follow(&server, &config(json!({ "poll": true })), None);
         running.until_nodes(&[A]).await;
         server.deny(Resource::EndpointSlice, Verb::List);
         server.apply(pods(&["fd00::1"]).to_endpoints());
@@ -349,12 +343,12 @@ fn an_empty_list_of_endpoints_does_not_replace_forbidden_slices() {
             let selector = json!({ "kubernetes_selector": "kubernetes.io/service-name=myapp", "poll": poll });
             let server = server(&["10.0.0.1", "10.0.0.2"]);
             server.apply(pods(&["10.0.0.1", "10.0.0.2"]).to_endpoints());
-            let running = follow(&server.service(), &config(selector.clone()), None);
+            let running = follow(&server, &config(selector.clone()), None);
             running.until_nodes(&[A, B]).await;
             server.deny(Resource::EndpointSlice, Verb::List);
             server.deny(Resource::EndpointSlice, Verb::Watch);
             server.end_watches();
-            let new = follow(&server.service(), &config(selector.clone()), None);
+            let new = follow(&server, &config(selector.clone()), None);
             for recorder in [&running, &new] {
                 recorder.until("the denial", |recorder| matches!(recorder.health(), Health::Denied(_))).await;
                 for part in ["no endpoints match", "may not list endpointslices", "kind: Role\n"] {
@@ -384,7 +378,7 @@ fn polls_while_watching_is_forbidden() {
     simulate(async || {
         let server = server(&["10.0.0.1"]);
         server.deny(Resource::EndpointSlice, Verb::Watch);
-        let recorder = follow(&server.service(), &config(json!({ "polling_interval": 5_000 })), None);
+        let recorder = follow(&server, &config(json!({ "polling_interval": 5_000 })), None);
         recorder.until_nodes(&[A]).await;
         recorder
             .until("the note", |recorder| recorder.reason().contains("may list endpointslices but not watch"))
@@ -412,7 +406,7 @@ fn polls_if_configured() {
         let config = config(
             json!({ "poll": true, "polling_interval": "2s", "kubernetes_use_cached_resources": true }),
         );
-        let recorder = follow(&server.service(), &config, None);
+        let recorder = follow(&server, &config, None);
         recorder.until_nodes(&[A]).await;
         assert_eq!(server.requests()[0].query_value("resourceVersion"), "0");
         server.apply(pods(&["10.0.0.2"]));
@@ -441,7 +435,7 @@ fn checks_a_suddenly_empty_list_again() {
         assert!(recorder.history().contains("suddenly empty"), "{}", recorder.history());
         assert_eq!(recorder.removed(), [""; 0]);
 
-        server.fail_only(Verb::List, Fault::EmptyList);
+        server.fail(Fault::EmptyList);
         change_without_event(&server, pods(&["10.0.0.1"]));
         recorder.until_nodes(&[]).await;
         assert!(
@@ -500,7 +494,7 @@ fn detects_a_server_that_does_not_respond() {
         let known = recorder.until_nodes(&[A, B]).await;
         assert!(known <= Duration::from_secs(66), "{known:?}");
 
-        server.fail_only(Verb::List, Fault::SlowBytes { bytes: 1, every: Duration::from_secs(1) });
+        server.fail(Fault::SlowList(Duration::from_secs(1)));
         change_without_event(&server, pods(&["10.0.0.2"]));
         recorder
             .until("the error", |recorder| recorder.reason().contains("no complete list within 30s"))
@@ -516,7 +510,7 @@ fn polls_if_watches_end_immediately() {
     simulate(async || {
         let server = server(&["10.0.0.1"]);
         server.fail(Fault::CloseWatches);
-        let recorder = follow(&server.service(), &config(json!({})), None);
+        let recorder = follow(&server, &config(json!({})), None);
         recorder.until("the note", |recorder| recorder.reason().contains("listed but not watched")).await;
         let requests = server.requests().len();
         assert!(requests <= 8, "{requests} requests");
@@ -534,8 +528,8 @@ fn polls_if_watches_end_immediately() {
 fn respects_retry_after() {
     simulate(async || {
         let server = server(&["10.0.0.1"]);
-        server.fail(Fault::too_many_requests(3));
-        let recorder = follow(&server.service(), &config(json!({})), None);
+        server.fail(Fault::Status(429, Some(3)));
+        let recorder = follow(&server, &config(json!({})), None);
         recorder.until("the error", |recorder| recorder.reason().contains("429")).await;
         server.forget_requests();
         sleep(Duration::from_secs(60)).await;
@@ -576,8 +570,7 @@ fn merges_several_namespaces() {
         };
         server.apply(other_namespace("10.0.0.2"));
         server.deny_namespace("other");
-        let recorder =
-            follow(&server.service(), &config(json!({ "kubernetes_namespace": ["demo", "other"] })), None);
+        let recorder = follow(&server, &config(json!({ "kubernetes_namespace": ["demo", "other"] })), None);
         recorder.until("the denial", |recorder| matches!(recorder.health(), Health::Denied(_))).await;
         recorder.until_nodes(&[A]).await;
         // The denied namespace does not delay the removal of nodes of the other one.
@@ -590,7 +583,7 @@ fn merges_several_namespaces() {
         recorder.until("the healthy topology", Recorder::is_healthy).await;
         assert_eq!(recorder.node(B).attribute_map()["namespace"], "other");
 
-        let all = follow(&server.service(), &config(json!({ "kubernetes_namespace": "*" })), None);
+        let all = follow(&server, &config(json!({ "kubernetes_namespace": "*" })), None);
         all.until_nodes(&[A, B, C]).await;
     });
 }
@@ -604,7 +597,7 @@ fn uses_a_new_token_immediately() {
         std::fs::write(&path, "t-1\n").unwrap();
         let server = server(&["10.0.0.1"]);
         server.accept_tokens(&["t-1"]);
-        let recorder = follow(&server.service(), &config(json!({})), Some(&path));
+        let recorder = follow(&server, &config(json!({})), Some(&path));
         recorder.until_nodes(&[A]).await;
         server.accept_tokens(&["t-2"]);
         server.end_watches();
@@ -636,7 +629,7 @@ fn distinguishes_a_missing_token_from_missing_permissions() {
     simulate(async || {
         let server = server(&["10.0.0.1"]);
         server.accept_tokens(&["t-1"]);
-        let recorder = follow(&server.service(), &config(json!({})), None);
+        let recorder = follow(&server, &config(json!({})), None);
         recorder.until("the denial", |recorder| matches!(recorder.health(), Health::Denied(_))).await;
         assert!(
             recorder.reason().contains("mount the token of the service account"),

@@ -1,9 +1,9 @@
-//! Cluster for a scenario, with any API server.
+//! Cluster for a scenario.
 
 use serde_json::{Value, json};
 use test_apiserver::ServiceAccount;
 
-use crate::rest::Rest;
+use crate::{real::Real, rest::Rest};
 
 /// Namespace of the scenarios.
 pub(crate) const NAMESPACE: &str = "demo";
@@ -15,29 +15,11 @@ pub(crate) const USERS: [(&str, &str); 3] = [("token-admin", "admin"), (TOKEN, U
 pub(crate) const TOKEN: &str = "token-first";
 pub(crate) const NEXT_TOKEN: &str = "token-second";
 
-/// Process of an API server.
-pub(crate) trait Server {
-    /// Returns the URL.
-    fn url(&self) -> String;
-    /// Returns the CA certificate.
-    fn authority(&self) -> String;
-    /// Kills the process. Its data stays.
-    fn kill(&self);
-    /// Starts the process again, with the same port and data.
-    fn start_again(&self);
-    /// Pauses the process: it accepts connections, but does not answer.
-    fn pause(&self);
-    /// Continues the process.
-    fn resume(&self);
-    /// Deletes the history, so that no watch can continue. Also possible while the process is not running.
-    fn compact(&self);
-}
-
 /// Server with an admin client.
 pub(crate) struct Cluster {
     // Dropped before the server.
     rest: Rest,
-    server: Box<dyn Server>,
+    server: Real,
 }
 
 /// Permissions for one kind of object.
@@ -68,16 +50,17 @@ impl Permissions {
 
 impl Cluster {
     /// Creates a cluster with a namespace in which the strategy has no permissions.
-    pub(crate) fn new(server: impl Server + 'static) -> Self {
+    pub(crate) fn start() -> Self {
+        let server = Real::start();
         let rest = Rest::new(&server.url(), &server.authority(), USERS[0].0);
         rest.wait_until_ready();
-        let cluster = Self { rest, server: Box::new(server) };
+        let cluster = Self { rest, server };
         cluster.create_namespace(NAMESPACE);
         cluster
     }
 
-    pub(crate) fn server(&self) -> &dyn Server {
-        self.server.as_ref()
+    pub(crate) fn server(&self) -> &Real {
+        &self.server
     }
 
     /// Starts the server again, and waits until it is ready.

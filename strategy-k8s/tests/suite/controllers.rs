@@ -12,7 +12,7 @@ use test_support::{free_port, wait_for, wait_until};
 
 use crate::{
     cluster::{Cluster, ENDPOINTS, NAMESPACE, PODS, SLICES, USERS},
-    real::{Real, process::Process},
+    real::process::Process,
     topology::TestTopology,
 };
 
@@ -102,7 +102,7 @@ fn wait_for_hosts(host: &TestHost, hosts: impl Iterator<Item = String>) {
 
 impl Deployment {
     fn start() -> Self {
-        let (cluster, directory) = (Cluster::new(Real::start()), TempDir::new().unwrap());
+        let (cluster, directory) = (Cluster::start(), TempDir::new().unwrap());
         let arguments = [
             &format!("--kubeconfig={}", write_kubeconfig(&cluster, &directory).display()),
             "--controllers=deployment,replicaset,endpoint,endpointslice",

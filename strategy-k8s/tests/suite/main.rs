@@ -1,18 +1,16 @@
-//! Tests of the strategy with API servers on real sockets: the small server in `tests/apiserver`, and a real
-//! `kube-apiserver` with its `etcd`. The programs are taken from `PATH`.
+//! Tests of the strategy with a real `kube-apiserver` and its `etcd`. The programs are taken from `PATH`.
 //!
 //! ```text
-//! scenarios ──► Cluster ──► Rest (objects and Roles, over HTTPS as `admin`) ──► Server: Fake, Real
+//! scenarios ──► Cluster ──► Rest (objects and Roles, over HTTPS as `admin`) ──► kube-apiserver
 //!     └───────► TestTopology (the strategy in a test host) ─────────────────►
 //! ```
 //!
-//! Each scenario is a test `fake::NAME` and a test `real::NAME`. `controllers` adds the controller manager and DNS.
+//! `controllers` adds the controller manager and DNS.
 #![cfg(test)]
 
 mod certificates;
 mod cluster;
 mod controllers;
-mod fake;
 mod real;
 mod rest;
 mod scenarios;

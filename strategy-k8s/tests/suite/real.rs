@@ -21,10 +21,7 @@ use self::{
     command::{Layout, Ports},
     process::Process,
 };
-use crate::{
-    certificates::Certificates,
-    cluster::{Server, USERS},
-};
+use crate::{certificates::Certificates, cluster::USERS};
 
 /// Time limit for a response of etcd.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,35 +56,38 @@ impl Real {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.layout.ports.etcd_client));
         post(address, path, body)
     }
-}
 
-impl Server for Real {
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("https://127.0.0.1:{}", self.layout.ports.api_server)
     }
 
-    fn authority(&self) -> String {
+    /// Returns the CA certificate.
+    pub(crate) fn authority(&self) -> String {
         fs::read_to_string(&self.layout.certificates.authority).unwrap()
     }
 
-    fn kill(&self) {
+    /// Kills the API server. Its data stays.
+    pub(crate) fn kill(&self) {
         self.api_server.borrow_mut().kill();
     }
 
-    fn start_again(&self) {
+    /// Starts the API server again, with the same port and data.
+    pub(crate) fn start_again(&self) {
         self.kill();
         self.api_server.replace(run(&self.layout));
     }
 
-    fn pause(&self) {
+    /// Pauses the API server: it accepts connections, but does not respond.
+    pub(crate) fn pause(&self) {
         self.api_server.borrow().pause();
     }
 
-    fn resume(&self) {
+    pub(crate) fn resume(&self) {
         self.api_server.borrow().resume();
     }
 
-    fn compact(&self) {
+    /// Deletes the history, so that no watch can continue.
+    pub(crate) fn compact(&self) {
         // The response for any key contains the current revision.
         let answer = self.request_etcd("/v3/kv/range", &json!({ "key": "AA==" }));
         let revision = answer.pointer("/header/revision").and_then(Value::as_str);

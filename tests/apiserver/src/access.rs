@@ -1,81 +1,67 @@
-//! Authentication and authorization.
+//! Tokens and denied requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crate::kind::{Kind, Verb};
-use crate::query::Target;
-use crate::roles::{ADMIN, Roles};
-use crate::status::Status;
+use serde_json::json;
 
-/// Default user of all accepted tokens.
+use crate::{
+    kind::{Kind, Verb},
+    replay::Recording,
+    request::SeenRequest,
+    response::{Response, complete, response, status},
+};
+
+/// User of all accepted tokens, as in the recordings.
 const USER: &str = "system:serviceaccount:demo:clusterer";
-/// User of requests without a token.
-const ANONYMOUS: &str = "system:anonymous";
 
-/// Tokens and permissions. By default, each request is allowed.
-#[derive(Debug)]
+/// Reasons to refuse a request. By default, there are none.
+#[derive(Debug, Default)]
 pub(crate) struct Access {
     /// Accepted tokens. `None` means that no token is needed.
-    pub(crate) tokens: Option<BTreeSet<String>>,
-    /// Users by their tokens.
-    pub(crate) users: BTreeMap<String, String>,
-    /// Roles of the users. `None` means that everything is allowed that is not denied.
-    pub(crate) roles: Option<Roles>,
-    /// User of all other tokens.
-    pub(crate) user: String,
+    pub(crate) tokens: Option<Vec<String>>,
     pub(crate) denied: BTreeSet<(Kind, Verb)>,
-    pub(crate) denied_namespaces: BTreeSet<String>,
-    /// Only namespace that the user may access. `None` means all namespaces.
-    pub(crate) role_namespace: Option<String>,
-    /// Whether the server supports `discovery.k8s.io/v1`.
-    pub(crate) has_slices: bool,
-}
-
-impl Default for Access {
-    fn default() -> Self {
-        Self {
-            tokens: None,
-            users: BTreeMap::new(),
-            roles: None,
-            user: USER.to_owned(),
-            denied: BTreeSet::new(),
-            denied_namespaces: BTreeSet::new(),
-            role_namespace: None,
-            has_slices: true,
-        }
-    }
+    /// `None` stands for requests for all namespaces.
+    pub(crate) denied_namespaces: BTreeSet<Option<String>>,
+    pub(crate) lacks_slices: bool,
 }
 
 impl Access {
-    /// Returns the user of a token. Without a token, this is an anonymous user without permissions.
-    pub(crate) fn authenticate(&self, token: Option<&str>) -> Result<&str, Status> {
-        if let Some(user) = token.and_then(|token| self.users.get(token)) {
-            return Ok(user);
+    /// Returns the refusal of a request, if it is not allowed.
+    pub(crate) fn refusal(&self, request: &SeenRequest) -> Option<Response> {
+        if let (Some(tokens), Some(token)) = (&self.tokens, &request.token)
+            && !tokens.contains(token)
+        {
+            return Some(Recording::open("status-401-bad-token.json").response());
         }
-        match (&self.tokens, token) {
-            (None, _) => Ok(&self.user),
-            (Some(_), None | Some("")) => Ok(ANONYMOUS),
-            (Some(tokens), Some(token)) if tokens.contains(token) => Ok(&self.user),
-            (Some(_), Some(_)) => Err(Status::unauthorized()),
+        let kind = request.kind?;
+        if self.lacks_slices && kind == Kind::EndpointSlice {
+            return Some(Recording::open("status-404-unknown-resource.json").response());
         }
+        if self.tokens.is_some() && request.token.is_none() {
+            return Some(forbidden("system:anonymous", kind, request));
+        }
+        let is_denied = self.denied.contains(&(kind, request.verb))
+            || self.denied_namespaces.contains(&request.namespace);
+        is_denied.then(|| forbidden(USER, kind, request))
     }
+}
 
-    /// Whether the server supports this kind of object.
-    pub(crate) fn has(&self, kind: Kind) -> bool {
-        self.has_slices || kind != Kind::EndpointSlice
-    }
-
-    /// Checks that a user may do this.
-    pub(crate) fn authorize(&self, user: &str, verb: Verb, target: &Target) -> Result<(), Status> {
-        let namespace = target.namespace.as_deref();
-        let is_outside_role = self.role_namespace.is_some() && self.role_namespace.as_deref() != namespace;
-        let is_denied = self.denied.contains(&(target.kind, verb))
-            || namespace.is_some_and(|namespace| self.denied_namespaces.contains(namespace));
-        let is_not_allowed =
-            self.roles.as_ref().is_some_and(|roles| user != ADMIN && !roles.allow(user, verb, target));
-        if user == ANONYMOUS || is_outside_role || is_denied || is_not_allowed {
-            return Err(Status::forbidden(user, verb, target.kind, (namespace, target.name.as_deref())));
-        }
-        Ok(())
-    }
+fn forbidden(user: &str, kind: Kind, request: &SeenRequest) -> Response {
+    let (resource, group) = (kind.resource(), kind.group().unwrap_or_default());
+    let (subject, details) = match kind.group() {
+        Some(group) => (format!("{resource}.{group}"), json!({ "group": group, "kind": resource })),
+        None => (resource.to_owned(), json!({ "kind": resource })),
+    };
+    let verb = if request.is_watch() { "watch" } else { "list" };
+    let scope = match &request.namespace {
+        Some(namespace) => format!("in the namespace {namespace:?}"),
+        None => "at the cluster scope".to_owned(),
+    };
+    let message = format!(
+        "{subject} is forbidden: User {user:?} cannot {verb} resource {resource:?} in API group {group:?} \
+         {scope}"
+    );
+    let mut body = status(403, "Forbidden", &message);
+    body["details"] = details;
+    response(403, complete(body.to_string()))
 }

@@ -15,20 +15,12 @@ pub struct ServiceAccount {
 
 impl ServiceAccount {
     /// Creates the files for access to a server.
-    ///
-    /// # Panics
-    ///
-    /// If the files cannot be written.
     #[must_use]
     pub fn new(served: &Served, namespace: &str, token: &str) -> Self {
         Self::with_ca(&served.ca_pem(), namespace, token)
     }
 
     /// Creates the files for access to a server with a certificate of this CA.
-    ///
-    /// # Panics
-    ///
-    /// If the files cannot be written.
     #[must_use]
     pub fn with_ca(ca_pem: &str, namespace: &str, token: &str) -> Self {
         let directory = TempDir::new().expect("a temporary directory can be made");
@@ -56,19 +48,11 @@ impl ServiceAccount {
     }
 
     /// Removes a file.
-    ///
-    /// # Panics
-    ///
-    /// If the file does not exist.
     pub fn remove(&self, file: &str) {
         fs::remove_file(self.path().join(file)).expect("the file must exist");
     }
 
     /// Replaces a file in one step, like the kubelet. No process reads a part of the file.
-    ///
-    /// # Panics
-    ///
-    /// If the file cannot be written.
     pub fn write(&self, file: &str, content: &str) {
         let new = self.path().join(format!(".{file}"));
         fs::write(&new, content).expect("the file can be written");

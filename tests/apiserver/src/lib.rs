@@ -1,28 +1,12 @@
-//! A simulated Kubernetes API server for tests. It stores objects, supports list and watch, and can return errors on
-//! demand.
+//! A Kubernetes API server for tests. It replays recordings of a real server, and injects faults.
 //!
-//! It supports the requests of clients that read endpoints and pods. The integration tests compare each response with
-//! a recording of a real server (`tests/fixtures/kubernetes`). This crate shares no code with the clients that it
-//! tests.
+//! - [`Replay`] responds with the files in `tests/fixtures/kubernetes`, byte for byte.
+//! - [`ApiServer`] lists and watches the objects that a test or a recorded [`Scenario`] sets. It refuses,
+//!   delays or breaks requests on demand. It is a `tower` service, which works while the clock of tokio is
+//!   paused, or it is [`Served`] on loopback.
 //!
-//! ```text
-//!  test ──► ApiServer ──► Store ──► Watches ──► lines of each watch
-//!             │  ▲                                     │
-//!    faults,  │  └─ requests          response ◄───────┘
-//!    access   └───────────────────────►  ▲
-//!                              ApiService │ (no socket, works with tokio's paused time)
-//!                              Served ────┘ (TLS or plain, on loopback, in its own thread)
-//! ```
-//!
-//! ```
-//! use test_apiserver::{ApiServer, Kind};
-//! use test_apiserver::objects::{Endpoint, slice};
-//!
-//! let server = ApiServer::new();
-//! server.apply(slice("demo", "myapp-abc").service("myapp").endpoint(Endpoint::ready("10.0.0.1").pod("myapp-0")));
-//! server.delete(Kind::EndpointSlice, "demo", "myapp-abc");
-//! assert_eq!(server.version(), 2);
-//! ```
+//! It is not a model of Kubernetes: it has no writes over HTTP, no Roles, and only selectors of the form
+//! `key=value`. Tests that need more use the real server, in `strategy-k8s/tests/suite`.
 #![allow(
     clippy::panic,
     clippy::expect_used,
@@ -32,37 +16,23 @@
 
 mod access;
 mod account;
-mod answer;
-mod body;
-mod certificate;
 mod fault;
 mod kind;
-mod list;
-mod object;
 pub mod objects;
-mod query;
-pub mod recordings;
 mod replay;
 mod request;
-mod rest;
-mod roles;
+mod response;
 mod scenario;
-mod selector;
 mod server;
-mod service;
-mod state;
-mod status;
 mod store;
 mod transport;
 mod watch;
 
 pub use account::ServiceAccount;
-pub use body::Body;
 pub use fault::Fault;
 pub use kind::{Kind, Verb};
-pub use replay::Replay;
+pub use replay::{Recording, Replay};
 pub use request::SeenRequest;
 pub use scenario::{Scenario, Step};
 pub use server::ApiServer;
-pub use service::ApiService;
 pub use transport::Served;

@@ -97,14 +97,8 @@ impl Slice {
 
     /// Sets `addressType` to `IPv6`.
     #[must_use]
-    pub fn ipv6(self) -> Self {
-        self.address_type("IPv6")
-    }
-
-    /// Sets `addressType`.
-    #[must_use]
-    pub fn address_type(mut self, address_type: &str) -> Self {
-        self.0["addressType"] = address_type.into();
+    pub fn ipv6(mut self) -> Self {
+        self.0["addressType"] = "IPv6".into();
         self
     }
 
@@ -131,10 +125,6 @@ impl Slice {
 
     /// Returns the `Endpoints` that a real cluster has for the same Service: with its name and labels, but without the
     /// label `kubernetes.io/service-name`, and without the pods that terminate.
-    ///
-    /// # Panics
-    ///
-    /// If the slice has no Service.
     #[must_use]
     pub fn to_endpoints(&self) -> Endpoints {
         let metadata = &self.0["metadata"];
@@ -199,10 +189,7 @@ impl Endpoint {
         Self::with(address, &json!({"ready": false, "serving": false, "terminating": true}))
     }
 
-    /// Creates an endpoint with any conditions. Mirrored slices only have `{"ready": true}`, and manual ones can have
-    /// `{}`.
-    #[must_use]
-    pub fn with(address: &str, conditions: &Value) -> Self {
+    fn with(address: &str, conditions: &Value) -> Self {
         Self(json!({"addresses": [address], "conditions": conditions}))
     }
 
@@ -223,12 +210,6 @@ impl Endpoint {
     #[must_use]
     pub fn zone(self, zone: &str) -> Self {
         self.field("zone", zone)
-    }
-
-    /// Sets the host name of the endpoint in the domain of the Service.
-    #[must_use]
-    pub fn hostname(self, hostname: &str) -> Self {
-        self.field("hostname", hostname)
     }
 
     /// Sets any field.
@@ -320,36 +301,10 @@ impl Pod {
         self
     }
 
-    /// Marks the pod as terminating.
-    #[must_use]
-    pub fn terminating(mut self) -> Self {
-        self.0["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
-        self.0["metadata"]["deletionGracePeriodSeconds"] = 30.into();
-        self
-    }
-
     /// Sets the cluster node of the pod.
     #[must_use]
-    pub fn node(self, name: &str) -> Self {
-        self.spec("nodeName", name)
-    }
-
-    /// Sets the host name.
-    #[must_use]
-    pub fn hostname(self, hostname: &str) -> Self {
-        self.spec("hostname", hostname)
-    }
-
-    /// Sets the headless Service that the host name belongs to.
-    #[must_use]
-    pub fn subdomain(self, subdomain: &str) -> Self {
-        self.spec("subdomain", subdomain)
-    }
-
-    /// Sets a field of `spec`.
-    #[must_use]
-    pub fn spec(mut self, name: &str, value: impl Into<Value>) -> Self {
-        self.0["spec"][name] = value.into();
+    pub fn node(mut self, name: &str) -> Self {
+        self.0["spec"]["nodeName"] = name.into();
         self
     }
 }
@@ -375,31 +330,5 @@ fn push(list: &mut Value, item: Value) {
     match list {
         Value::Array(items) => items.push(item),
         other => *other = vec![item].into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::recordings::Recordings;
-
-    /// The recorded slices and `Endpoints` objects of a real cluster describe the same pods.
-    #[test]
-    fn endpoints_of_a_slice_are_as_recorded() {
-        let recordings = Recordings::bundled();
-        let items = |file: &str| recordings.file(file).json()["items"].as_array().unwrap().clone();
-        let recorded = items("endpoints-list.json");
-        for slice in items("endpointslices-list.json") {
-            let has_pods = slice["endpoints"][0]["targetRef"].is_object();
-            if slice["addressType"] == "IPv4" && has_pods {
-                let converted = Value::from(Slice(slice).to_endpoints());
-                let expected = recorded
-                    .iter()
-                    .find(|one| one["metadata"]["name"] == converted["metadata"]["name"])
-                    .unwrap();
-                assert_eq!(converted["metadata"]["labels"], expected["metadata"]["labels"]);
-                assert_eq!(converted["subsets"], expected["subsets"]);
-            }
-        }
     }
 }

@@ -1,110 +1,93 @@
-//! A server that responds with recordings, byte for byte.
+//! Recorded responses of a real server. `tests/fixtures/kubernetes/README.md` describes how they were made.
 
-use std::convert::Infallible;
-use std::future::{Ready, ready};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::{
+    convert::Infallible,
+    fs,
+    future::{Ready, ready},
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
+};
 
-use http::{Request, Response};
+use futures_util::stream;
+use http::Request;
+use serde_json::Value;
 use tower::Service;
 
-use crate::body::Body;
-use crate::recordings::{Recording, Recordings};
-use crate::request::SeenRequest;
-use crate::status::Status;
+use crate::{
+    request::SeenRequest,
+    response::{Response, complete, response, streamed},
+};
 
-/// A service that responds with recordings in a fixed order.
-///
-/// Each recording is the response to one request with the same path. Recordings of watches are only used for watch
-/// requests. After the last recording, lists repeat it, and watches stay open without data.
-///
-/// ```
-/// use test_apiserver::Replay;
-/// use test_apiserver::recordings::Recordings;
-///
-/// let recordings = Recordings::bundled();
-/// let service = Replay::new(&recordings, &["pods-list.json", "watch-pods.jsonl"]);
-/// # drop(service);
-/// ```
+/// A request to a real server, and its response.
 #[derive(Debug, Clone)]
-pub struct Replay {
-    shared: Arc<Mutex<Script>>,
+pub struct Recording {
+    /// Request, without a token.
+    pub request: Request<()>,
+    /// HTTP status of the response.
+    pub status: u16,
+    /// Body of the response.
+    pub body: String,
 }
 
-#[derive(Debug)]
-struct Script {
-    steps: Vec<Step>,
-    requests: Vec<SeenRequest>,
+impl Recording {
+    /// Reads a file of `tests/fixtures/kubernetes`, and its entry in `requests.json`.
+    #[must_use]
+    pub fn open(file: &str) -> Self {
+        let index: Value = serde_json::from_str(&fixture("requests.json")).expect("requests.json is JSON");
+        let uri = index[file]["request"].as_str().and_then(|line| line.strip_prefix("GET "));
+        let status = index[file]["status"].as_u64().and_then(|status| status.try_into().ok());
+        let (uri, status) = uri.zip(status).unwrap_or_else(|| panic!("requests.json lacks {file}"));
+        Self { request: Request::get(uri).body(()).expect("a valid URI"), status, body: fixture(file) }
+    }
+
+    pub(crate) fn response(self) -> Response {
+        response(self.status, complete(self.body))
+    }
 }
 
-#[derive(Debug)]
-struct Step {
-    recording: Recording,
-    is_done: bool,
-}
+/// A service that responds with recordings, each one once.
+///
+/// A request receives the first remaining recording with its path and verb. Without one, the body of the
+/// response has no data and no end.
+#[derive(Debug, Clone)]
+pub struct Replay(Arc<Mutex<Vec<Recording>>>);
 
 impl Replay {
     /// Creates a service that responds with these files.
-    ///
-    /// # Panics
-    ///
-    /// If a file is not a recording.
     #[must_use]
-    #[track_caller]
-    pub fn new(recordings: &Recordings, files: &[&str]) -> Self {
-        let step = |file: &&str| Step { recording: recordings.file(file).clone(), is_done: false };
-        let script = Script { steps: files.iter().map(step).collect(), requests: Vec::new() };
-        Self { shared: Arc::new(Mutex::new(script)) }
+    pub fn new(files: &[&str]) -> Self {
+        Self(Arc::new(Mutex::new(files.iter().map(|file| Recording::open(file)).collect())))
     }
 
-    /// Returns all requests so far.
+    /// Whether all recordings were requested.
     #[must_use]
-    pub fn requests(&self) -> Vec<SeenRequest> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner).requests.clone()
+    pub fn is_finished(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 }
 
 impl<B> Service<Request<B>> for Replay {
-    type Response = Response<Body>;
+    type Response = Response;
     type Error = Infallible;
-    type Future = Ready<Result<Response<Body>, Infallible>>;
+    type Future = Ready<Result<Response, Infallible>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let mut script = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
-        ready(Ok(script.respond(SeenRequest::new(&request.into_parts().0))))
+        let request = SeenRequest::new(&request);
+        let mut remaining = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = remaining.iter().map(|recording| SeenRequest::new(&recording.request));
+        ready(Ok(match recorded.position(|one| one.path == request.path && one.verb == request.verb) {
+            Some(index) => remaining.remove(index).response(),
+            None => response(200, streamed(stream::pending())),
+        }))
     }
 }
 
-impl Script {
-    fn respond(&mut self, mut request: SeenRequest) -> Response<Body> {
-        let response = self.next(&request);
-        request.status = Some(response.status().as_u16());
-        self.requests.push(request);
-        response
-    }
-
-    fn next(&mut self, request: &SeenRequest) -> Response<Body> {
-        let mut matching = self.steps.iter_mut().filter(|step| step.recording.matches(&request.uri));
-        let mut last = None;
-        if let Some(step) = matching.find_map(|step| {
-            if step.is_done {
-                last = Some(&step.recording);
-                None
-            } else {
-                Some(step)
-            }
-        }) {
-            step.is_done = true;
-            return step.recording.response(Body::whole(step.recording.body.clone()));
-        }
-        match last {
-            Some(recording) if recording.is_watch() => recording.response(Body::silent()),
-            Some(recording) => recording.response(Body::whole(recording.body.clone())),
-            None => Status::unknown_path().response(),
-        }
-    }
+/// Returns the content of a file below `tests/fixtures/kubernetes`.
+pub(crate) fn fixture(file: &str) -> String {
+    let path = format!("{}/../fixtures/kubernetes/{file}", env!("CARGO_MANIFEST_DIR"));
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {path}: {error}"))
 }

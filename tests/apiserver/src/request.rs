@@ -1,129 +1,90 @@
-//! Recorded requests.
+//! Requests that the server has received.
 
-use http::header::{ACCEPT, AUTHORIZATION, USER_AGENT};
-use http::request::Parts;
-use http::{HeaderMap, Method, Uri};
+use std::time::Instant;
+
+use http::{Request, header::AUTHORIZATION};
+use serde_json::Value;
 
 use crate::kind::{Kind, Verb};
-use crate::object::Form;
-use crate::query::{Query, Target};
 
 /// A request that the server received.
 #[derive(Debug, Clone)]
 pub struct SeenRequest {
-    /// HTTP method.
-    pub method: Method,
     /// Path without the query.
     pub path: String,
-    /// Verb of the request. Paths without objects have none.
-    pub verb: Option<Verb>,
-    /// Kind of the requested objects.
+    /// Kind of the requested objects. Other paths have none.
     pub kind: Option<Kind>,
-    /// HTTP status of the response, after the server has responded.
-    pub status: Option<u16>,
-    pub(crate) target: Option<Target>,
-    pub(crate) query: Query,
-    pub(crate) uri: Uri,
-    headers: HeaderMap,
+    /// Namespace in the path. `None` means all namespaces.
+    pub namespace: Option<String>,
+    /// Verb of the request.
+    pub verb: Verb,
+    /// Real time of the arrival.
+    pub received_at: Instant,
+    pub(crate) token: Option<String>,
+    query: Vec<(String, String)>,
 }
 
 impl SeenRequest {
-    pub(crate) fn new(parts: &Parts) -> Self {
-        let target = Target::parse(parts.uri.path());
-        let query = Query::parse(parts.uri.query().unwrap_or_default());
-        let verb = target.as_ref().and_then(|target| verb(&parts.method, target, &query));
+    pub(crate) fn new<B>(request: &Request<B>) -> Self {
+        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let is_watch = query.iter().any(|(key, value)| key == "watch" && value == "true");
+        let namespace = path.split_once("/namespaces/").and_then(|(_, rest)| rest.split('/').next());
+        let is_path_of = |kind: &Kind| {
+            let root = if kind.group().is_some() { "apis" } else { "api" };
+            let scope = namespace.map(|name| format!("namespaces/{name}/")).unwrap_or_default();
+            path == format!("/{root}/{}/{scope}{}", kind.api_version(), kind.resource())
+        };
+        let authorization = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         Self {
-            method: parts.method.clone(),
-            path: parts.uri.path().to_owned(),
-            verb,
-            kind: target.as_ref().map(|target| target.kind),
-            status: None,
-            target,
+            path: path.to_owned(),
+            kind: Kind::ALL.into_iter().find(is_path_of),
+            namespace: namespace.map(str::to_owned),
+            verb: if is_watch { Verb::Watch } else { Verb::List },
+            received_at: test_support::now(),
+            token: authorization.and_then(|value| value.strip_prefix("Bearer ")).map(str::to_owned),
             query,
-            uri: parts.uri.clone(),
-            headers: parts.headers.clone(),
         }
     }
 
-    /// Returns the decoded keys and values of the query.
-    #[must_use]
-    pub fn query(&self) -> &[(String, String)] {
-        self.query.pairs()
-    }
-
-    /// Returns the value of a key in the query, or an empty string.
+    /// Returns the decoded value of a key in the query, or an empty string.
     #[must_use]
     pub fn query_value(&self, key: &str) -> &str {
-        self.query.text(key)
-    }
-
-    /// Returns the namespace in the path. `None` means all namespaces.
-    #[must_use]
-    pub fn namespace(&self) -> Option<&str> {
-        self.target.as_ref()?.namespace.as_deref()
+        self.query.iter().find(|(known, _)| known == key).map_or("", |(_, value)| value)
     }
 
     /// Whether this is a watch request.
     #[must_use]
     pub fn is_watch(&self) -> bool {
-        self.verb == Some(Verb::Watch)
+        self.verb == Verb::Watch
     }
 
     /// Whether this is a list request.
     #[must_use]
     pub fn is_list(&self) -> bool {
-        self.verb == Some(Verb::List)
+        self.kind.is_some() && self.verb == Verb::List
     }
 
-    /// Whether the request has the header `Authorization`.
-    #[must_use]
-    pub fn has_authorization(&self) -> bool {
-        self.headers.contains_key(AUTHORIZATION)
-    }
-
-    /// Whether the request has this token.
+    /// Whether the request has this bearer token.
     #[must_use]
     pub fn has_token(&self, token: &str) -> bool {
-        self.token() == Some(token)
+        self.token.as_deref() == Some(token)
     }
 
-    /// Returns the header `User-Agent`.
-    #[must_use]
-    pub fn user_agent(&self) -> Option<&str> {
-        self.header(USER_AGENT.as_str())
+    /// Whether an object has the requested kind and namespace, and matches both selectors.
+    pub(crate) fn selects(&self, object: &Value) -> bool {
+        let metadata = &object["metadata"];
+        let field = |path: &str| object.pointer(&format!("/{}", path.replace('.', "/")));
+        self.kind.is_some_and(|kind| object["kind"] == kind.name())
+            && self.namespace.as_ref().is_none_or(|namespace| metadata["namespace"] == **namespace)
+            && self.requirements("labelSelector").all(|(key, value)| metadata["labels"][key] == value)
+            && self.requirements("fieldSelector").all(|(path, value)| field(path) == Some(&value.into()))
     }
 
-    /// Returns the header `Accept`.
-    #[must_use]
-    pub fn accept(&self) -> Option<&str> {
-        self.header(ACCEPT.as_str())
+    fn requirements(&self, selector: &str) -> impl Iterator<Item = (&str, &str)> {
+        self.query_value(selector).split_terminator(',').map(|text| {
+            let equality = text.split_once('=').filter(|_| !text.contains("!=") && !text.contains("=="));
+            equality.unwrap_or_else(|| panic!("the selector {text:?} needs a real server"))
+        })
     }
-
-    /// Returns a header.
-    #[must_use]
-    pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
-    }
-
-    pub(crate) fn token(&self) -> Option<&str> {
-        self.header(AUTHORIZATION.as_str())?.strip_prefix("Bearer ")
-    }
-
-    pub(crate) fn form(&self) -> Form {
-        Form::of(self.accept().unwrap_or_default())
-    }
-}
-
-fn verb(method: &Method, target: &Target, query: &Query) -> Option<Verb> {
-    let verb = match (method.as_str(), &target.name) {
-        ("GET", None) if query.is("watch") => Verb::Watch,
-        ("GET", None) => Verb::List,
-        ("GET", Some(_)) => Verb::Get,
-        ("POST", None) => Verb::Create,
-        ("PUT", Some(_)) => Verb::Update,
-        ("PATCH", Some(_)) => Verb::Patch,
-        ("DELETE", Some(_)) => Verb::Delete,
-        _ => return None,
-    };
-    Some(verb)
 }

@@ -3,31 +3,18 @@
 //! `tests/fixtures/kubernetes/scenarios/README.md` describes how the recordings were made.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::kind::Kind;
+use crate::replay::fixture;
 use crate::server::ApiServer;
 
 /// Namespace of all scenarios. It replaces the recorded one.
 const NAMESPACE: &str = "demo";
 
 /// A recorded operation.
-///
-/// ```
-/// use test_apiserver::{ApiServer, Scenario};
-///
-/// let server = ApiServer::new();
-/// let scenario = Scenario::open("scale-10-to-3");
-/// server.apply(scenario.slice_before());
-/// for step in scenario.steps() {
-///     step.happen(&server);
-/// }
-/// assert_eq!(scenario.steps().last().unwrap().addresses(|pod| pod["ready"] == true).len(), 3);
-/// ```
 #[derive(Debug, Clone)]
 pub struct Scenario {
     before: Value,
@@ -45,16 +32,10 @@ pub struct Step {
 
 impl Scenario {
     /// Reads a recording by its name, without `.jsonl`.
-    ///
-    /// # Panics
-    ///
-    /// If there is no such recording.
     #[must_use]
     #[track_caller]
     pub fn open(name: &str) -> Self {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/kubernetes/scenarios");
-        let text = fs::read_to_string(directory.join(name).with_extension("jsonl"));
-        let text = text.unwrap_or_else(|error| panic!("there is no scenario {name}: {error}"));
+        let text = fixture(&format!("scenarios/{name}.jsonl"));
         let lines = text.lines().map(|line| serde_json::from_str(line).expect("a line is JSON"));
         let lines: Vec<Value> = lines.collect();
         let pods = lines.iter().find_map(|line| line["operator"].as_str()?.strip_prefix("up with "));

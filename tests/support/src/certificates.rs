@@ -18,7 +18,7 @@ use tokio_rustls::{
         RootCertStore, ServerConfig,
         crypto::ring,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-        server::WebPkiClientVerifier,
+        server::{WebPkiClientVerifier, danger::ClientCertVerifier},
     },
 };
 
@@ -77,34 +77,17 @@ impl Authority {
     /// Returns the TLS settings of a server with this name.
     #[must_use]
     pub fn server(&self, name: &str) -> TlsAcceptor {
-        self.acceptor(name, false)
+        self.server_pem(name).acceptor()
     }
 
     /// Returns the TLS settings of a server that requires client certificates of this CA.
     #[must_use]
     pub fn server_for_clients(&self, name: &str) -> TlsAcceptor {
-        self.acceptor(name, true)
-    }
-
-    fn acceptor(&self, name: &str, needs_client_certificate: bool) -> TlsAcceptor {
-        let pem = self.server_pem(name);
-        let certificate =
-            |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate in PEM");
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate(&self.pem)).expect("an authority can be trusted");
         let provider = Arc::new(ring::default_provider());
-        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .expect("the provider has the default versions");
-        let config = if needs_client_certificate {
-            let mut roots = RootCertStore::empty();
-            roots.add(certificate(&self.pem)).expect("an authority can be trusted");
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-            config.with_client_cert_verifier(verifier.expect("there is an authority"))
-        } else {
-            config.with_no_client_auth()
-        };
-        let key = PrivateKeyDer::from_pem_slice(pem.key.as_bytes()).expect("a key in PEM");
-        let config = config.with_single_cert(vec![certificate(&pem.certificate)], key);
-        TlsAcceptor::from(Arc::new(config.expect("the key belongs to the certificate")))
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        self.server_pem(name).acceptor_with(verifier.expect("there is an authority"))
     }
 
     fn issue(&self, name: &str, purpose: ExtendedKeyUsagePurpose) -> Pem {
@@ -114,6 +97,28 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate can be made");
         Pem { certificate: certificate.pem(), key: key.serialize_pem() }
     }
+}
+
+impl Pem {
+    /// Returns the TLS settings of a server with this certificate.
+    #[must_use]
+    pub fn acceptor(&self) -> TlsAcceptor {
+        self.acceptor_with(WebPkiClientVerifier::no_client_auth())
+    }
+
+    fn acceptor_with(&self, clients: Arc<dyn ClientCertVerifier>) -> TlsAcceptor {
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("a key in PEM");
+        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has the default versions")
+            .with_client_cert_verifier(clients)
+            .with_single_cert(vec![certificate(&self.certificate)], key);
+        TlsAcceptor::from(Arc::new(config.expect("the key belongs to the certificate")))
+    }
+}
+
+fn certificate(pem: &str) -> CertificateDer<'static> {
+    CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate in PEM")
 }
 
 impl fmt::Debug for Authority {

@@ -12,7 +12,10 @@ use crate::{
 
 /// These are the permissions of libcluster. The Service is selected by its labels or by its name. A note contains the
 /// missing Role.
-pub(super) fn uses_endpoints_if_slices_are_forbidden(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn uses_endpoints_if_slices_are_forbidden() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[ENDPOINTS]);
     cluster.apply(ready(&["10.0.0.9"]));
     let service = |addresses: &[&str]| {
@@ -22,7 +25,7 @@ pub(super) fn uses_endpoints_if_slices_are_forbidden(cluster: &Cluster) {
     cluster.apply(service(&["10.0.0.1"]));
     for options in [json!({}), json!({ "kubernetes_selector": null, "kubernetes_service_name": "myapp" })] {
         cluster.apply(service(&["10.0.0.1"]));
-        let topology = TestTopology::start(cluster, options);
+        let topology = TestTopology::start(&cluster, options);
         topology.wait_for(&["10.0.0.1"]);
         topology.wait_until_healthy(&["may not list endpointslices", "Endpoints are used", "kind: Role\n"]);
         cluster.apply(service(&["10.0.0.1", "10.0.0.2"]));
@@ -30,10 +33,13 @@ pub(super) fn uses_endpoints_if_slices_are_forbidden(cluster: &Cluster) {
     }
 }
 
-pub(super) fn polls_if_watching_is_forbidden(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn polls_if_watching_is_forbidden() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[Permissions::new("discovery.k8s.io", "endpointslices", &["list"])]);
     cluster.apply(ready(&["10.0.0.1"]));
-    let topology = TestTopology::start(cluster, json!({ "polling_interval": "500ms" }));
+    let topology = TestTopology::start(&cluster, json!({ "polling_interval": "500ms" }));
     topology.wait_for(&["10.0.0.1"]);
     topology.wait_until_healthy(&[
         "polling every 500ms",
@@ -45,9 +51,12 @@ pub(super) fn polls_if_watching_is_forbidden(cluster: &Cluster) {
 }
 
 /// The suggested manifest is applied as it is printed.
-pub(super) fn the_suggested_role_is_sufficient(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn the_suggested_role_is_sufficient() {
+    let cluster = Cluster::start();
     cluster.apply(ready(&["10.0.0.1"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     let reason = topology
         .wait_for_health(Health::Denied, &["may not list endpointslices in namespace demo", "Apply:\n"]);
     let (_, yaml) = reason.split_once("Apply:\n").unwrap();
@@ -65,10 +74,13 @@ pub(super) fn the_suggested_role_is_sufficient(cluster: &Cluster) {
     topology.wait_until_healthy(&[]);
 }
 
-pub(super) fn uses_a_corrected_token(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn uses_a_corrected_token() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
-    let topology = TestTopology::start_with_token(cluster, json!({}), "invalid-token");
+    let topology = TestTopology::start_with_token(&cluster, json!({}), "invalid-token");
     let reason = topology.wait_for_health(Health::Denied, &["does not accept the token", "(401)"]);
     assert!(!reason.contains("invalid-token"), "{reason}");
     topology.account().write_token(TOKEN);
@@ -77,11 +89,14 @@ pub(super) fn uses_a_corrected_token(cluster: &Cluster) {
 }
 
 /// White space around the token is ignored.
-pub(super) fn uses_a_rotated_token(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn uses_a_rotated_token() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
     let topology = TestTopology::start_with_token(
-        cluster,
+        &cluster,
         json!({ "poll": true, "polling_interval": "500ms" }),
         &format!("{TOKEN}\n"),
     );

@@ -11,12 +11,15 @@ use crate::{
 };
 
 /// The list is one complete report, with the attributes of each pod.
-pub(super) fn reports_a_complete_list(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn reports_a_complete_list() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(named("myapp-abc").endpoint(endpoint("10.0.0.1").zone("zone-a")));
     cluster
         .apply(named("myapp-def").endpoint(endpoint("10.0.0.2")).endpoint(Endpoint::not_ready("10.0.0.3")));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     topology.wait_until_healthy(&[]);
     assert_eq!(topology.reports(), (1, 0));
@@ -27,10 +30,13 @@ pub(super) fn reports_a_complete_list(cluster: &Cluster) {
 }
 
 /// A new pod is reported as a change. Pods that disappear without terminating first are left out of a complete view.
-pub(super) fn reports_new_and_removed_pods(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn reports_new_and_removed_pods() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1"]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
@@ -44,10 +50,13 @@ pub(super) fn reports_new_and_removed_pods(cluster: &Cluster) {
     assert_eq!(topology.removed(), ["myapp@10.0.0.1", "myapp@10.0.0.2"]);
 }
 
-pub(super) fn a_terminating_pod_is_leaving_until_its_endpoint_disappears(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     let leaving = Endpoint::terminating("10.0.0.2").pod("pod-10-0-0-2");
     cluster.apply(named("myapp-abc").endpoint(endpoint("10.0.0.1")).endpoint(leaving));
@@ -60,7 +69,10 @@ pub(super) fn a_terminating_pod_is_leaving_until_its_endpoint_disappears(cluster
 }
 
 /// A pod is found from when it has an address, ready or not, until it has ended.
-pub(super) fn finds_pods_without_a_service(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn finds_pods_without_a_service() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[PODS]);
     let running = |name: &str, ip: &str| pod(NAMESPACE, name).label("app", "myapp").node("node-a").ip(ip);
     cluster.create_pod(running("a", "10.0.0.1"));
@@ -68,7 +80,7 @@ pub(super) fn finds_pods_without_a_service(cluster: &Cluster) {
     cluster.create_pod(running("c", "10.0.0.3").phase("Succeeded"));
     cluster.create_pod(running("d", "10.0.0.4").phase("Failed"));
     cluster.create_pod(pod(NAMESPACE, "e").label("app", "myapp").node("node-a").phase("Pending"));
-    let topology = TestTopology::start(cluster, json!({ "kubernetes_ip_lookup_mode": "pods" }));
+    let topology = TestTopology::start(&cluster, json!({ "kubernetes_ip_lookup_mode": "pods" }));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     cluster.patch_pod_status(
         "e",
@@ -83,14 +95,17 @@ pub(super) fn finds_pods_without_a_service(cluster: &Cluster) {
     topology.wait_for(&["10.0.0.2"]);
 }
 
-pub(super) fn removes_an_object_that_no_longer_matches(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn removes_an_object_that_no_longer_matches() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
     let moved = |app: &str| {
         slice(NAMESPACE, "myapp-def").service("myapp").label("app", app).endpoint(endpoint("10.0.0.2"))
     };
     cluster.apply(moved("myapp"));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     cluster.apply(moved("another"));
     topology.wait_for(&["10.0.0.1"]);
@@ -99,7 +114,10 @@ pub(super) fn removes_an_object_that_no_longer_matches(cluster: &Cluster) {
 }
 
 /// The pod is removed together with the last Service.
-pub(super) fn a_pod_of_two_services_is_one_node(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn a_pod_of_two_services_is_one_node() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
     let headless = |addresses: &[&str]| {
@@ -107,7 +125,7 @@ pub(super) fn a_pod_of_two_services_is_one_node(cluster: &Cluster) {
         slice.endpoints(addresses.iter().map(|address| endpoint(address)))
     };
     cluster.apply(headless(&["10.0.0.1", "10.0.0.2"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     cluster.apply(ready(&["10.0.0.1"]));
     cluster.apply(headless(&["10.0.0.1", "10.0.0.2", "10.0.0.3"]));
@@ -118,12 +136,15 @@ pub(super) fn a_pod_of_two_services_is_one_node(cluster: &Cluster) {
 }
 
 /// Pods with only IPv6 are found too.
-pub(super) fn prefers_the_configured_ip_family(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn prefers_the_configured_ip_family() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     let six =
         |name: &str, address: &str, pod: &str| named(name).ipv6().endpoint(Endpoint::ready(address).pod(pod));
     cluster.apply(six("myapp-six", "fd00:10:244::1", "pod-10-0-0-1"));
-    let topology = TestTopology::start(cluster, json!({ "prefer": "ipv6" }));
+    let topology = TestTopology::start(&cluster, json!({ "prefer": "ipv6" }));
     topology.wait_for(&["fd00:10:244::1"]);
     cluster.apply(ready(&["10.0.0.1"]));
     cluster.apply(
@@ -135,22 +156,28 @@ pub(super) fn prefers_the_configured_ip_family(cluster: &Cluster) {
     );
     topology.wait_for(&["fd00:10:244::1", "fd00:10:244::2"]);
     assert_eq!(topology.removed(), [""; 0]);
-    let four = TestTopology::start(cluster, json!({}));
+    let four = TestTopology::start(&cluster, json!({}));
     four.wait_for(&["10.0.0.1", "fd00:10:244::2"]);
 }
 
-pub(super) fn joins_all_pages_into_one_report(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn joins_all_pages_into_one_report() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     for index in 0..501 {
         let address = format!("10.1.{}.{}", index / 250, index % 250 + 1);
         cluster.apply(named(&format!("myapp-{index:03}")).endpoint(endpoint(&address)));
     }
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_until("501 nodes", |nodes| nodes.len() == 501);
     assert_eq!(topology.reports(), (1, 0));
 }
 
-pub(super) fn merges_several_namespaces(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn merges_several_namespaces() {
+    let cluster = Cluster::start();
     cluster.create_namespace("other");
     let elsewhere = |address: &str| {
         slice("other", "x").service("myapp").label("app", "myapp").endpoint(endpoint(address))
@@ -158,7 +185,7 @@ pub(super) fn merges_several_namespaces(cluster: &Cluster) {
     cluster.apply(ready(&["10.0.0.1"]));
     cluster.apply(elsewhere("10.0.0.2"));
     cluster.grant(NAMESPACE, &[SLICES]);
-    let topology = TestTopology::start(cluster, json!({ "kubernetes_namespace": ["demo", "other"] }));
+    let topology = TestTopology::start(&cluster, json!({ "kubernetes_namespace": ["demo", "other"] }));
     topology.wait_for_health(Health::Denied, &["in namespace other"]);
     topology.wait_for(&["10.0.0.1"]);
     cluster.grant("other", &[SLICES]);
@@ -169,21 +196,27 @@ pub(super) fn merges_several_namespaces(cluster: &Cluster) {
     topology.wait_for(&["10.0.0.1", "10.0.0.3"]);
 
     cluster.grant_everywhere(&[SLICES]);
-    let all = TestTopology::start(cluster, json!({ "kubernetes_namespace": "*" }));
+    let all = TestTopology::start(&cluster, json!({ "kubernetes_namespace": "*" }));
     all.wait_for(&["10.0.0.1", "10.0.0.3"]);
 }
 
 /// The server returns an empty list for a namespace that does not exist.
-pub(super) fn explains_an_empty_namespace(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn explains_an_empty_namespace() {
+    let cluster = Cluster::start();
     cluster.grant_everywhere(&[SLICES]);
-    let topology = TestTopology::start(cluster, json!({ "kubernetes_namespace": "nowhere" }));
+    let topology = TestTopology::start(&cluster, json!({ "kubernetes_namespace": "nowhere" }));
     topology.wait_until_healthy(&["nothing matches the selector"]);
     topology.wait_for(&[]);
 }
 
-pub(super) fn reports_an_invalid_selector(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn reports_an_invalid_selector() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
-    let topology = TestTopology::start(cluster, json!({ "kubernetes_selector": "app===x!" }));
+    let topology = TestTopology::start(&cluster, json!({ "kubernetes_selector": "app===x!" }));
     let words = ["cannot list endpointslices in namespace demo", "unable to parse requirement", "(400)"];
     topology.wait_for_health(Health::Degraded, &words);
 }

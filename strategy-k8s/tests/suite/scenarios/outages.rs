@@ -11,10 +11,13 @@ use crate::{
 };
 
 /// The changes during the outage are found afterwards.
-pub(super) fn keeps_the_nodes_while_the_server_is_down(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn keeps_the_nodes_while_the_server_is_down() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     for (addresses, name) in [(["10.0.0.1", "10.0.0.3"], "10.0.0.2"), (["10.0.0.1", "10.0.0.2"], "10.0.0.3")]
     {
@@ -29,11 +32,14 @@ pub(super) fn keeps_the_nodes_while_the_server_is_down(cluster: &Cluster) {
     }
 }
 
-pub(super) fn detects_a_server_that_does_not_respond(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn detects_a_server_that_does_not_respond() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
     // A watch would detect this only after a minute. Tests in virtual time cover that.
-    let topology = TestTopology::start(cluster, json!({ "poll": true, "polling_interval": "500ms" }));
+    let topology = TestTopology::start(&cluster, json!({ "poll": true, "polling_interval": "500ms" }));
     topology.wait_for(&["10.0.0.1"]);
     cluster.server().pause();
     topology.wait_for_health(Health::Degraded, &["no response within 10s"]);
@@ -44,10 +50,13 @@ pub(super) fn detects_a_server_that_does_not_respond(cluster: &Cluster) {
     assert_eq!(topology.removed(), [""; 0]);
 }
 
-pub(super) fn lists_again_if_the_watch_cannot_continue(cluster: &Cluster) {
+#[test]
+#[ignore = "make test-real"]
+fn lists_again_if_the_watch_cannot_continue() {
+    let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
-    let topology = TestTopology::start(cluster, json!({}));
+    let topology = TestTopology::start(&cluster, json!({}));
     topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
     // The watch receives no event for this object, so its position becomes outdated.
     cluster.apply(slice(NAMESPACE, "another").label("app", "another").endpoint(pod("10.0.0.9")));
