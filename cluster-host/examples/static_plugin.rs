@@ -27,7 +27,11 @@ impl Discover for Inventory {
     const NAME: &'static str = "inventory";
     type Config = Options;
 
-    async fn discover(options: &Options, _: &Context) -> Result<View> {
+    fn new(_: &Options) -> Result<Self> {
+        Ok(Self)
+    }
+
+    async fn discover(&mut self, options: &Options, _: &Context) -> Result<View> {
         // A real strategy would query a database here. If it returns an error, the previous nodes stay members.
         let rows = [("web", "10.0.0.7"), ("db", "10.0.0.8")];
         let nodes = rows.map(|(role, ip)| {

@@ -103,8 +103,9 @@ pub(crate) struct Stop {
 struct Status {
     health: HealthCode,
     reason: Option<Reason>,
-    /// Number of times that the health was reported.
-    health_reports: u64,
+    /// Whether a lookup of a `Discover` is in flight. The health is then stored in `deferred`, and not sent.
+    is_deferring: bool,
+    deferred: Option<(HealthCode, Option<Reason>)>,
     counters: BTreeMap<&'static str, u64>,
     counters_sent: bool,
 }
@@ -170,28 +171,23 @@ impl Context {
     /// one, does the same. A strategy that waits for messages of the nodes calls this method when each node had the time to
     /// send one.
     pub fn healthy(&self) {
-        self.shared.set_health(&mut self.shared.status(), HealthCode::RUNNING, None);
+        self.shared.set_health(HealthCode::RUNNING, None);
     }
 
     /// Reports that there is no problem, with a note that is shown at the topology.
     pub fn healthy_with_note(&self, note: impl Into<Reason>) {
-        self.shared.set_health(&mut self.shared.status(), HealthCode::RUNNING, Some(note.into()));
+        self.shared.set_health(HealthCode::RUNNING, Some(note.into()));
     }
 
     /// Reports a problem. The reported nodes stay members. Repeated calls with the same reason have no
     /// effect.
     pub fn degraded(&self, reason: impl Into<Reason>) {
-        self.shared.set_health(&mut self.shared.status(), HealthCode::DEGRADED, Some(reason.into()));
+        self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }
 
     /// Reports that the source denies access. The reported nodes stay members.
     pub fn denied(&self, reason: impl Into<Reason>) {
-        self.shared.set_health(&mut self.shared.status(), HealthCode::DENIED, Some(reason.into()));
-    }
-
-    /// Returns the number of times that the health was reported.
-    pub(crate) fn health_reports(&self) -> u64 {
-        self.shared.status().health_reports
+        self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
     }
 
     /// Returns the view for a lookup in several steps. Without an error, the view is complete. With an
@@ -213,7 +209,11 @@ impl Context {
     ///     const NAME: &'static str = "halves";
     ///     type Config = Config;
     ///
-    ///     async fn discover(_: &Config, ctx: &Context) -> Result<View> {
+    ///     fn new(_: &Config) -> Result<Self> {
+    ///         Ok(Self)
+    ///     }
+    ///
+    ///     async fn discover(&mut self, _: &Config, ctx: &Context) -> Result<View> {
     ///         let (one, other) = (Node::try_new("a@h")?, anyhow::anyhow!("the other half does not answer"));
     ///         ctx.view_unless_failed(vec![one], Some(other))
     ///     }
@@ -293,7 +293,8 @@ impl SharedState {
         let status = Status {
             health: HealthCode::STARTING,
             reason: None,
-            health_reports: 0,
+            is_deferring: false,
+            deferred: None,
             counters: BTreeMap::new(),
             counters_sent: true,
         };
@@ -324,12 +325,25 @@ impl SharedState {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set_health(&self, status: &mut Status, health: HealthCode, reason: Option<Reason>) {
-        status.health_reports = status.health_reports.wrapping_add(1);
-        if status.health != health || status.reason != reason {
+    pub(crate) fn defer_health(&self) {
+        self.status().is_deferring = true;
+    }
+
+    /// Ends [`Self::defer_health`], and returns the last health since that call.
+    pub(crate) fn take_deferred_health(&self) -> Option<(HealthCode, Option<Reason>)> {
+        let mut status = self.status();
+        status.is_deferring = false;
+        status.deferred.take()
+    }
+
+    pub(crate) fn set_health(&self, health: HealthCode, reason: Option<Reason>) {
+        let mut status = self.status();
+        if status.is_deferring {
+            status.deferred = Some((health, reason));
+        } else if status.health != health || status.reason != reason {
             status.health = health;
             status.reason = reason;
-            self.send_status(status);
+            self.send_status(&mut status);
         }
     }
 

@@ -37,7 +37,8 @@ use crate::{
 /// # impl Discover for Here {
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
-/// #     async fn discover(_: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
 /// # }
 /// use cluster_sdk::ExportDef;
 ///

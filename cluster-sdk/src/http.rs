@@ -33,7 +33,11 @@
 //!     const NAME: &'static str = "cloud";
 //!     type Config = Config;
 //!
-//!     async fn discover(config: &Config, _ctx: &Context) -> Result<View> {
+//!     fn new(_: &Config) -> Result<Self> {
+//!         Ok(Self)
+//!     }
+//!
+//!     async fn discover(&mut self, config: &Config, _ctx: &Context) -> Result<View> {
 //! #       let api = config.api.as_str();
 //!         let pages = Pagination::Token { pointer: "/meta/next_page".into(), query: "page".into() };
 //!         let request = config.http.get(api).query("status", "running").bearer(&config.token);

@@ -22,7 +22,11 @@
 //!     const NAME: &'static str = "dns-poll";
 //!     type Config = Config;
 //!
-//!     async fn discover(config: &Config, _ctx: &Context) -> Result<View> {
+//!     fn new(_: &Config) -> Result<Self> {
+//!         Ok(Self)
+//!     }
+//!
+//!     async fn discover(&mut self, config: &Config, _ctx: &Context) -> Result<View> {
 //!         let found = tokio::net::lookup_host((config.name.as_str(), 0)).await;
 //!         let found = found.with_context(|| format!("resolving {}", config.name))?;
 //!         let nodes = found.map(|address| Node::try_new(&format!("app@{}", address.ip())));

@@ -14,7 +14,8 @@
 /// # impl Discover for Dns {
 /// #     const NAME: &'static str = "dns";
 /// #     type Config = Config;
-/// #     async fn discover(_: &Config, _: &Context) -> Result<View> { Ok(View::complete([])) }
+/// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([])) }
 /// # }
 /// cluster_sdk::export_plugin!(discover: [Dns]);
 /// # }
@@ -52,7 +53,8 @@ macro_rules! export_plugin {
 /// # impl Discover for Here {
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
-/// #     async fn discover(_: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
 /// # }
 /// cluster_sdk::plugin!(discover: [Here]);
 ///

@@ -30,9 +30,13 @@ struct Flaky;
 impl Discover for Flaky {
     const NAME: &'static str = "flaky";
     type Config = Config;
+
+    fn new(_: &Config) -> Result<Self> {
+        Ok(Self)
+    }
     const INTERVAL: Duration = HOUR;
 
-    async fn discover(config: &Config, _ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &Config, _ctx: &Context) -> Result<View> {
         sleep(LOOKUP_DURATION).await;
         if TRIES.with(|tries| tries.replace(tries.get() + 1)) < config.failures {
             bail!("not yet");
@@ -173,4 +177,40 @@ fn deadlines_of_operations_use_the_fake_clock() {
         OperationOutcome::Unreachable("no answer within 7200s".into())
     );
     assert_eq!(host.elapsed(), 7 * HOUR);
+}
+
+/// Numbers its lookups, fails in the third one, and waits a minute for each lookup and an hour for a failure.
+struct Counting(u32);
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct NoOptions {}
+
+impl Discover for Counting {
+    const NAME: &'static str = "counting";
+    type Config = NoOptions;
+
+    fn new(_: &NoOptions) -> Result<Self> {
+        Ok(Self(0))
+    }
+
+    async fn discover(&mut self, _: &NoOptions, _: &Context) -> Result<View> {
+        self.0 += 1;
+        cluster_sdk::anyhow::ensure!(self.0 != 3, "the third lookup fails");
+        Ok(View::complete([Node::try_new(&format!("n{}@h", self.0))?]))
+    }
+
+    fn next_delay(&self, failures: u32, _: Duration) -> Duration {
+        Duration::from_mins(u64::from(self.0 + 60 * failures))
+    }
+}
+
+#[test]
+fn a_polling_strategy_keeps_its_state_and_chooses_its_delays() {
+    let host = TestOptions::with_fake_clock().discover::<Counting>(json!({})).unwrap();
+    for (name, minutes) in [("n1@h", 0), ("n2@h", 1), ("n4@h", 1 + 2 + 63)] {
+        assert_eq!(host.next_view().unwrap().names(), [name]);
+        assert_eq!(host.elapsed().as_secs() / 60, minutes);
+    }
+    let counters = host.wait_for_status(|status| status.counters.get("rounds") == Some(&4)).unwrap().counters;
+    assert_eq!(counters["failed_rounds"], 1);
 }

@@ -318,9 +318,13 @@ struct FlakyConfig {
 impl Discover for Flaky {
     const NAME: &'static str = "flaky";
     type Config = FlakyConfig;
+
+    fn new(_: &FlakyConfig) -> Result<Self> {
+        Ok(Self)
+    }
     const INTERVAL: Duration = Duration::from_millis(1);
 
-    fn discover(config: &FlakyConfig, ctx: &Context) -> impl Future<Output = Result<View>> {
+    fn discover(&mut self, config: &FlakyConfig, ctx: &Context) -> impl Future<Output = Result<View>> {
         ctx.count("tries", 1);
         let never = config.never;
         async move {
@@ -361,9 +365,13 @@ struct SeveralConfig {
 impl Discover for Several {
     const NAME: &'static str = "several";
     type Config = SeveralConfig;
+
+    fn new(_: &SeveralConfig) -> Result<Self> {
+        Ok(Self)
+    }
     const INTERVAL: Duration = Duration::from_millis(1);
 
-    async fn discover(config: &SeveralConfig, ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &SeveralConfig, ctx: &Context) -> Result<View> {
         let nodes =
             |names: &[&str]| names.iter().map(|name| Node::try_new(name).unwrap()).collect::<Vec<_>>();
         let failed = || Some(cluster_sdk::anyhow::anyhow!("no second page"));

@@ -8,7 +8,7 @@ mod tests;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, LocalNode, Reason, Result, Secret, Strategy,
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, Reason, Result, Secret, View,
     http::{HttpClient, HttpError, HttpOptions, Pagination, Response, Url},
 };
 
@@ -17,7 +17,7 @@ pub use self::next_page::NextPage;
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping, ParsedNodes},
-    poll::{FetchError, FetchResult, Source, poll},
+    poll::{FetchError, KnownNodes},
 };
 
 /// Header with which Nomad announces another page.
@@ -25,7 +25,16 @@ const NOMAD_NEXT: &str = "X-Nomad-NextToken";
 
 /// Strategy `http`.
 #[derive(Debug)]
-pub struct Http;
+pub struct Http {
+    client: HttpClient,
+    mapping: Mapping,
+    url: Url,
+    pagination: Option<Pagination>,
+    blocking_query: Option<BlockingQuery>,
+    known: KnownNodes,
+    /// `Retry-After` of the last response, if that was an error.
+    retry_after: Option<Duration>,
+}
 
 parser_options! {
     /// Options of the `http` strategy, which requests the nodes from an HTTP API at an interval. The response is JSON,
@@ -115,7 +124,7 @@ impl HttpConfig {
     }
 }
 
-impl Strategy for Http {
+impl Discover for Http {
     const NAME: &'static str = "http";
     type Config = HttpConfig;
 
@@ -128,50 +137,48 @@ impl Strategy for Http {
         errors
     }
 
-    async fn run(config: HttpConfig, ctx: Context) -> Result<()> {
+    fn interval(config: &HttpConfig) -> Duration {
+        config.interval.get()
+    }
+
+    fn new(config: &HttpConfig) -> Result<Self> {
         let mut options = config.options();
         let wait = config.interval.get().min(WAIT_MAX);
         if config.index_header.is_some() {
             // Consul and Nomad wait up to a sixteenth longer.
             options.timeout = (config.timeout.get() + wait + wait / 16).into();
         }
-        let source = HttpSource {
+        Ok(Self {
             client: HttpClient::new(options),
             mapping: config.mapping(),
-            blocking_query: config.index_header.map(|header| BlockingQuery::new(header, wait)),
-            url: config.url,
-            pagination: config.next.map(NextPage::into_pagination),
-        };
-        poll(source, config.interval.get(), &ctx).await
+            url: config.url.clone(),
+            pagination: config.next.clone().map(NextPage::into_pagination),
+            blocking_query: config.index_header.clone().map(|header| BlockingQuery::new(header, wait)),
+            known: KnownNodes::default(),
+            retry_after: None,
+        })
     }
-}
 
-/// Nodes from an HTTP API.
-struct HttpSource {
-    client: HttpClient,
-    mapping: Mapping,
-    url: Url,
-    pagination: Option<Pagination>,
-    blocking_query: Option<BlockingQuery>,
-}
-
-impl Source for HttpSource {
-    async fn fetch(&mut self, ctx: &Context) -> FetchResult {
+    async fn discover(&mut self, _: &HttpConfig, ctx: &Context) -> Result<View> {
         let mut nodes = None;
         let error = self.fetch_pages(&mut nodes, ctx).await.err().map(|err| FetchError {
             reason: err.reason(),
             is_denied: err.is_denied(),
             retry_after: err.retry_after(),
         });
-        FetchResult { nodes, error }
+        self.retry_after = error.as_ref().and_then(|error| error.retry_after);
+        self.known.handle_fetch(ctx, nodes, error)
     }
 
-    fn pause(&self) -> Option<Duration> {
-        self.blocking_query.as_ref().map(BlockingQuery::pause)
+    fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        match &self.blocking_query {
+            Some(query) if failures == 0 => query.pause(),
+            _ => default.max(self.retry_after.unwrap_or_default()),
+        }
     }
 }
 
-impl HttpSource {
+impl Http {
     /// Adds the nodes of each page, up to the first page that fails.
     async fn fetch_pages(&mut self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
         if let Some(query) = &mut self.blocking_query {

@@ -23,4 +23,4 @@ pub use file::{File, FileConfig};
 pub use http::{Http, HttpConfig, NextPage};
 pub use parser::{Field, FieldError, Pointer, PointerError, Port, ReadyValues};
 
-cluster_sdk::export_plugin!(strategies: [Exec, File, Http]);
+cluster_sdk::export_plugin!(discover: [Exec, Http], strategies: [File]);

@@ -1,7 +1,8 @@
 //! Helpers for the tests of the three strategies.
 
 use cluster_sdk::{
-    ConfigError, LocalNode, Reason, Report, Strategy, View, config,
+    ExportKind, LocalNode, Reason, Report, View,
+    host::LoadedPlugin,
     serde_json::{Value, json},
     testing::TestHost,
 };
@@ -64,11 +65,10 @@ pub(crate) fn check_failure(host: &TestHost, begin: &str, end: &str) {
 
 /// Checks that a config has exactly the errors that begin like these.
 #[track_caller]
-pub(crate) fn check_config<S: Strategy>(options: Value, expected: &[&str]) {
-    let found: Vec<ConfigError> = match config::parse::<S::Config>(options) {
-        Ok(config) => S::validate(&config, &LocalNode::default()),
-        Err(errors) => errors,
-    };
+pub(crate) fn check_config(strategy: &str, options: impl Into<Value>, expected: &[&str]) {
+    let plugin = LoadedPlugin::from_entry(crate::plugin()).unwrap();
+    let found =
+        plugin.validate(ExportKind::Strategy, strategy, &options.into(), &LocalNode::default()).unwrap();
     let found: Vec<_> = found.iter().map(ToString::to_string).collect();
     let is_alike = found.len() == expected.len()
         && found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected));

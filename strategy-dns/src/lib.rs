@@ -45,4 +45,4 @@ pub use strategies::{
     Dns, DnsConfig, KubernetesDns, KubernetesDnsConfig, KubernetesDnsSrv, KubernetesDnsSrvConfig,
 };
 
-cluster_sdk::export_plugin!(strategies: [Dns, KubernetesDns, KubernetesDnsSrv]);
+cluster_sdk::export_plugin!(discover: [Dns, KubernetesDns, KubernetesDnsSrv]);

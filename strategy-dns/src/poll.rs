@@ -1,17 +1,18 @@
-//! Polling loop of all three strategies: look up, report, wait.
+//! One round of lookups, for all three strategies.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
-use cluster_sdk::{Completeness, Context, Reason, Result, View};
+use cluster_sdk::{Completeness, Context, Reason, Result, View, anyhow::Context as _};
 use futures_util::{StreamExt as _, stream};
 use hickory_resolver::proto::rr::{Name, RecordType};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::info;
 
 use crate::{
     basename::Basename,
     discovery::{Discovery, DiscoveryResult},
     naming::Naming,
+    options::CommonOptions,
     query::Query,
     resolver::{CONCURRENT_LOOKUPS_MAX, Lookup, Resolver},
     resolver_config::ResolverConfig,
@@ -19,14 +20,20 @@ use crate::{
     selection::Selection,
 };
 
-/// Names to look up, with all settings.
+/// Names to look up, with all settings, and the state between two rounds.
 #[derive(Debug)]
 pub(crate) struct Poller {
-    pub(crate) queries: Vec<Query>,
-    pub(crate) naming: Naming,
-    pub(crate) resolver_config: ResolverConfig,
-    pub(crate) schedule: Schedule,
-    pub(crate) coverage: Coverage,
+    queries: Vec<Query>,
+    naming: Naming,
+    coverage: Coverage,
+    resolver_config: ResolverConfig,
+    schedule: Schedule,
+    /// One for each query.
+    histories: Vec<History>,
+    /// Time until the first answer of the last round expires.
+    ttl: Duration,
+    /// Whether the last answers had no records, so that only changes are logged.
+    is_empty: bool,
 }
 
 /// How many of the records of a name an answer contains.
@@ -48,35 +55,57 @@ struct History {
 }
 
 impl Poller {
-    /// Runs until the topology stops.
-    pub(crate) async fn run(mut self, ctx: &Context) -> Result<()> {
-        let mut histories: Vec<_> = self.queries.iter().map(|_| History::default()).collect();
-        let mut is_empty = false;
-        loop {
-            let local = local_basename(ctx);
-            let result = self.discover(local.as_ref(), &mut histories).await?;
-            ctx.count("rounds", 1);
-            ctx.count("failed_rounds", u64::from(result.ttl.is_none()));
-            if !result.views.is_empty() {
-                let is_empty_view =
-                    |view: &View| view.completeness == Completeness::Complete && view.nodes.is_empty();
-                let now = result.views.iter().all(is_empty_view);
-                if std::mem::replace(&mut is_empty, now) != now {
-                    self.log_change(now);
-                }
-            }
-            let wait = self.wait(&result, fastrand::f64());
-            report(ctx, result);
-            let renamed = async {
-                while local_basename(ctx) == local {
-                    ctx.local_changed().await;
-                }
-            };
-            let _elapsed = timeout(wait, renamed).await;
+    pub(crate) fn new(
+        queries: Vec<Query>,
+        naming: Naming,
+        coverage: Coverage,
+        options: CommonOptions<'_>,
+    ) -> Self {
+        Self {
+            histories: queries.iter().map(|_| History::default()).collect(),
+            queries,
+            naming,
+            coverage,
+            resolver_config: options.resolver_config(),
+            schedule: options.schedule(),
+            ttl: Duration::ZERO,
+            is_empty: false,
         }
     }
 
-    async fn discover(&self, local: Option<&Basename>, histories: &mut [History]) -> Result<DiscoveryResult> {
+    /// Looks up all names. Each name is a part with its own view: the last one is returned, and the others
+    /// are reported. If any name fails, all views are reported, and the result is an error.
+    pub(crate) async fn discover(&mut self, ctx: &Context) -> Result<View> {
+        let mut histories = mem::take(&mut self.histories);
+        let result = self.look_up_all(local_basename(ctx).as_ref(), &mut histories).await;
+        self.histories = histories;
+        let DiscoveryResult { mut views, reason, note, ttl } = result?;
+        self.ttl = ttl.unwrap_or_default();
+        self.log_change(&views);
+        let last = ttl.and_then(|_| views.pop());
+        for view in views {
+            ctx.report(view)?;
+        }
+        match (reason, note) {
+            (Some(reason), _) => ctx.degraded(reason),
+            (None, Some(note)) => ctx.healthy_with_note(note),
+            (None, None) => {}
+        }
+        last.context("the lookup failed")
+    }
+
+    pub(crate) fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        match failures {
+            0 => default.max(self.schedule.until_expiry(self.ttl, fastrand::f64())),
+            _ => self.schedule.after_failures(failures, fastrand::f64()),
+        }
+    }
+
+    async fn look_up_all(
+        &self,
+        local: Option<&Basename>,
+        histories: &mut [History],
+    ) -> Result<DiscoveryResult> {
         let basenames = self.queries.iter().map(|query| query.basename.as_ref().or(local));
         let Some(basenames) = basenames.collect::<Option<Vec<_>>>() else {
             let reason = Reason::new(
@@ -125,14 +154,12 @@ impl Poller {
         lookup
     }
 
-    fn wait(&mut self, result: &DiscoveryResult, random: f64) -> Duration {
-        match result.ttl {
-            Some(ttl) => self.schedule.handle_success(ttl, random),
-            None => self.schedule.handle_failure(random),
+    fn log_change(&mut self, views: &[View]) {
+        let is_empty =
+            views.iter().all(|view| view.completeness == Completeness::Complete && view.nodes.is_empty());
+        if views.is_empty() || mem::replace(&mut self.is_empty, is_empty) == is_empty {
+            return;
         }
-    }
-
-    fn log_change(&self, is_empty: bool) {
         let names: Vec<_> = self.queries.iter().map(|query| query.domain.to_string()).collect();
         let names = names.join(", ");
         if is_empty {
@@ -145,14 +172,4 @@ impl Poller {
 
 fn local_basename(ctx: &Context) -> Option<Basename> {
     ctx.local().name?.as_str().split_once('@')?.0.parse().ok()
-}
-
-/// Reports the result of a round.
-fn report(ctx: &Context, result: DiscoveryResult) {
-    let refused = result.views.into_iter().find_map(|view| ctx.report(view).err());
-    match (refused.map(|refused| refused.to_string().into()).or(result.reason), result.note) {
-        (Some(reason), _) => ctx.degraded(reason),
-        (None, Some(note)) => ctx.healthy_with_note(note),
-        (None, None) => ctx.healthy(),
-    }
 }

@@ -75,6 +75,10 @@ impl Discover for Ec2 {
     const NAME: &'static str = "ec2";
     type Config = Ec2Config;
 
+    fn new(_: &Ec2Config) -> Result<Self> {
+        Ok(Self)
+    }
+
     fn interval(config: &Ec2Config) -> Duration {
         config.polling_interval.get()
     }
@@ -90,7 +94,7 @@ impl Discover for Ec2 {
         errors
     }
 
-    async fn discover(config: &Ec2Config, ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &Ec2Config, ctx: &Context) -> Result<View> {
         let apis = Api::in_regions("ec2", &config.regions, config.endpoint.as_deref(), &config.http).await?;
         lookup::discover(config, &apis, &config.name, ctx).await
     }

@@ -105,6 +105,10 @@ impl Discover for Ecs {
     const NAME: &'static str = "ecs";
     type Config = EcsConfig;
 
+    fn new(_: &EcsConfig) -> Result<Self> {
+        Ok(Self)
+    }
+
     fn interval(config: &EcsConfig) -> Duration {
         config.polling_interval.get()
     }
@@ -116,7 +120,7 @@ impl Discover for Ecs {
         Vec::new()
     }
 
-    async fn discover(config: &EcsConfig, ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &EcsConfig, ctx: &Context) -> Result<View> {
         let apis = Api::in_regions("ecs", &config.regions, config.endpoint.as_deref(), &config.http).await?;
         lookup::discover(config, &apis, &config.name, ctx).await
     }

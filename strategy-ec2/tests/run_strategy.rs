@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     };
     let (ended, end) = mpsc::channel();
     thread::spawn(move || ended.send(io::copy(&mut io::stdin(), &mut io::sink())));
-    let mut seen = 0;
+    let (mut seen, mut last) = (0, Value::Null);
     while end.recv_timeout(POLL_INTERVAL).is_err() {
         for report in host.reports() {
             println!("{}", shown(&report));
@@ -38,7 +38,12 @@ fn main() -> ExitCode {
         for status in host.statuses().iter().skip(seen) {
             seen += 1;
             let reason = status.reason.as_ref().map(ToString::to_string);
-            println!("{}", json!({ "health": status.health.to_string(), "reason": reason }));
+            let line = json!({ "health": status.health.to_string(), "reason": reason });
+            // A change of the counters also is a new status.
+            if line != last {
+                println!("{line}");
+                last = line;
+            }
         }
     }
     ExitCode::SUCCESS

@@ -34,12 +34,17 @@ impl Discover for NewcomerStrategy {
     const NAME: &'static str = "newcomer";
     type Config = Config;
 
+    /// Creates the state that the lookups share, such as a client. This strategy has none.
+    fn new(_: &Config) -> Result<Self> {
+        Ok(Self)
+    }
+
     fn interval(config: &Config) -> std::time::Duration {
         config.interval.get()
     }
 
     /// Looks up the nodes once. Return an error if this fails, never an empty view.
-    async fn discover(config: &Config, _ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &Config, _ctx: &Context) -> Result<View> {
         let host = config.host.as_str();
         let found = lookup_host((host, 0))
             .await

@@ -23,7 +23,8 @@ use crate::{LocalReport, ReportError};
 /// # impl Discover for Here {
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
-/// #     async fn discover(_: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
 /// # }
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// use std::{sync::{Arc, mpsc}, time::Duration};

@@ -32,7 +32,11 @@ use crate::{
 ///     const NAME: &'static str = "here";
 ///     type Config = Config;
 ///
-///     async fn discover(_: &Config, _: &Context) -> Result<View> {
+///     fn new(_: &Config) -> Result<Self> {
+///         Ok(Self)
+///     }
+///
+///     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
 ///         Ok(View::complete([Node::try_new("a@h")?]))
 ///     }
 /// }
@@ -96,8 +100,12 @@ impl TestOptions {
     /// impl Discover for Down {
     ///     const NAME: &'static str = "down";
     ///     type Config = Config;
+    ///
+    ///     fn new(_: &Config) -> Result<Self> {
+    ///         Ok(Self)
+    ///     }
     ///     const INTERVAL: Duration = Duration::from_secs(60);
-    ///     async fn discover(_: &Config, ctx: &Context) -> Result<View> {
+    ///     async fn discover(&mut self, _: &Config, ctx: &Context) -> Result<View> {
     ///         ctx.count("tries", 1);
     ///         bail!("the service is down")
     ///     }

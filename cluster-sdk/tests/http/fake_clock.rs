@@ -25,9 +25,13 @@ struct Cloud;
 impl Discover for Cloud {
     const NAME: &'static str = "cloud";
     type Config = Config;
+
+    fn new(_: &Config) -> Result<Self> {
+        Ok(Self)
+    }
     const INTERVAL: Duration = Duration::from_secs(3600);
 
-    async fn discover(config: &Config, _: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &Config, _: &Context) -> Result<View> {
         let names: Vec<String> = config.http.get(&config.url).json().await?;
         Ok(View::complete(names.iter().map(|name| Node::try_new(name)).collect::<Result<Vec<_>, _>>()?))
     }

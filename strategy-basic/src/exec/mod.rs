@@ -6,14 +6,14 @@ mod tests;
 use std::{collections::BTreeMap, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, Environment, LocalNode, Reason, Result, Secret, Strategy,
+    ConfigDuration, ConfigError, Context, Discover, Environment, LocalNode, Reason, Result, Secret, View,
     config::key_path, process::Command,
 };
 
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping, ParsedNodes},
-    poll::{FetchResult, Source, poll},
+    poll::KnownNodes,
 };
 
 /// Limits of the option `timeout`.
@@ -24,7 +24,10 @@ const OUTPUT_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
 /// Strategy `exec`.
 #[derive(Debug)]
-pub struct Exec;
+pub struct Exec {
+    mapping: Mapping,
+    known: KnownNodes,
+}
 
 parser_options! {
     /// Options of the `exec` strategy, which runs a command at an interval. The command prints the nodes, as JSON or
@@ -65,7 +68,7 @@ fn default_output_bytes_max() -> u64 {
     16 << 20
 }
 
-impl Strategy for Exec {
+impl Discover for Exec {
     const NAME: &'static str = "exec";
     type Config = ExecConfig;
 
@@ -95,49 +98,31 @@ impl Strategy for Exec {
         errors
     }
 
-    async fn run(config: ExecConfig, ctx: Context) -> Result<()> {
-        let (mapping, interval) = (config.mapping(), config.interval.get());
-        let output_bytes_max = usize::try_from(config.output_bytes_max)?;
-        let source = CommandSource {
-            command: config.command,
-            env: config.env,
-            timeout: config.timeout.get(),
-            output_bytes_max,
-            mapping,
-        };
-        poll(source, interval, &ctx).await
+    fn interval(config: &ExecConfig) -> Duration {
+        config.interval.get()
+    }
+
+    fn new(config: &ExecConfig) -> Result<Self> {
+        Ok(Self { mapping: config.mapping(), known: KnownNodes::default() })
+    }
+
+    async fn discover(&mut self, config: &ExecConfig, ctx: &Context) -> Result<View> {
+        let nodes = self.read(config).await?;
+        self.known.handle_fetch(ctx, Some(nodes), None)
     }
 }
 
-/// Nodes from the output of a command.
-struct CommandSource {
-    command: Vec<String>,
-    env: BTreeMap<String, Secret>,
-    timeout: Duration,
-    output_bytes_max: usize,
-    mapping: Mapping,
-}
-
-impl Source for CommandSource {
-    async fn fetch(&mut self, _: &Context) -> FetchResult {
-        match self.read().await {
-            Ok(nodes) => FetchResult { nodes: Some(nodes), error: None },
-            Err(reason) => FetchResult::failed(reason),
-        }
-    }
-}
-
-impl CommandSource {
-    async fn read(&self) -> Result<ParsedNodes, Reason> {
+impl Exec {
+    async fn read(&self, config: &ExecConfig) -> Result<ParsedNodes, Reason> {
         let mut env = BTreeMap::new();
-        for (name, value) in &self.env {
+        for (name, value) in &config.env {
             let value = value.reveal().map_err(|error| Reason::from(format!("variable {name}: {error}")))?;
             env.insert(name.clone(), value);
         }
         let environment = Environment { env: &env, pass_env: &[] };
-        let command = Command::new(&self.command, environment).timeout(self.timeout);
-        let output = command.output(self.output_bytes_max).await?;
-        let program = self.command.first().map_or("", String::as_str);
+        let command = Command::new(&config.command, environment).timeout(config.timeout.get());
+        let output = command.output(usize::try_from(config.output_bytes_max).unwrap_or(usize::MAX)).await?;
+        let program = config.command.first().map_or("", String::as_str);
         // An empty output is ambiguous: if the first command of a pipe fails, the pipe prints nothing and succeeds.
         if output.iter().all(u8::is_ascii_whitespace) {
             return Err(Reason::new(format!("{program:?} printed nothing"))

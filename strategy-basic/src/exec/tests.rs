@@ -13,7 +13,7 @@ use crate::testing::{check_config, check_failure, names, view, wait_healthy, wai
 /// Starts the strategy with a shell script as its command.
 fn script(script: &str, options: Value) -> TestHost {
     let config = json!({ "command": ["sh", "-c", script], "interval": "100ms" });
-    TestHost::strategy::<Exec>(with(config, options)).unwrap()
+    TestHost::discover::<Exec>(with(config, options)).unwrap()
 }
 
 fn process_ids(file: &Path) -> Vec<i32> {
@@ -90,7 +90,7 @@ fn reports_why_a_command_failed() {
         let host = script(text, json!({ "output_bytes_max": 1000, "timeout": "2s" }));
         check_failure(&host, begin, end);
     }
-    let host = TestHost::strategy::<Exec>(json!({ "command": ["/does/not/exist"] })).unwrap();
+    let host = TestHost::discover::<Exec>(json!({ "command": ["/does/not/exist"] })).unwrap();
     check_failure(
         &host,
         "\"/does/not/exist\" cannot be started: No such file",
@@ -201,22 +201,26 @@ fn kills_the_running_command_when_the_topology_stops() {
 
 #[test]
 fn rejects_invalid_options() {
-    check_config::<Exec>(
+    check_config(
+        "exec",
         json!({ "command": ["a"], "name_template": "app@{ip}", "port": 1, "pointer": "" }),
         &[],
     );
-    check_config::<Exec>(json!({ "command": [] }), &["command: is empty"]);
-    check_config::<Exec>(json!({ "command": ["a", "b\0"] }), &["command[1]: contains a NUL byte"]);
-    check_config::<Exec>(json!({ "comand": ["a"] }), &["comand: unknown key; did you mean `command`?"]);
-    check_config::<Exec>(
+    check_config("exec", json!({ "command": [] }), &["command: is empty"]);
+    check_config("exec", json!({ "command": ["a", "b\0"] }), &["command[1]: contains a NUL byte"]);
+    check_config("exec", json!({ "comand": ["a"] }), &["comand: unknown key; did you mean `command`?"]);
+    check_config(
+        "exec",
         json!({ "command": ["a"], "env": { "A=B": "c" } }),
         &["env.\"A=B\": is not a valid name of an environment variable"],
     );
-    check_config::<Exec>(
+    check_config(
+        "exec",
         json!({ "command": ["a"], "interval": 1, "timeout": 0, "output_bytes_max": 0 }),
         &["interval: 1ms is not between", "timeout: 0s is not between", "output_bytes_max: 0 is not between"],
     );
-    check_config::<Exec>(
+    check_config(
+        "exec",
         json!({ "command": ["a"], "pointer": "a", "name_template": "app", "port": 0, "addresses": [""] }),
         &[
             "addresses[0]: is empty; write a field",

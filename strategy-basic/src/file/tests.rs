@@ -185,12 +185,14 @@ fn names_the_file_and_the_line_in_errors() {
 
 #[test]
 fn rejects_invalid_options() {
-    check_config::<File>(json!({ "path": "/etc/nodes", "name_template": "app@{value}" }), &[]);
-    check_config::<File>(
+    check_config("file", json!({ "path": "/etc/nodes", "name_template": "app@{value}" }), &[]);
+    check_config(
+        "file",
         json!({ "path": "nodes", "interval": "soon", "file_bytes_max": 0 }),
         &["interval: \"soon\" is not a duration"],
     );
-    check_config::<File>(
+    check_config(
+        "file",
         json!({ "path": "nodes", "interval": "48h", "file_bytes_max": 0 }),
         &[
             "interval: 2days is not between",

@@ -14,6 +14,7 @@ use crate::options::INTERVAL_MIN;
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Position in the changes of a server.
+#[derive(Debug)]
 pub(super) struct BlockingQuery {
     header: String,
     wait: Duration,

@@ -21,7 +21,7 @@ use crate::testing::{
 
 fn start(server: &Server, options: Value) -> TestHost {
     let config = json!({ "url": server.url("/v1/nodes?dc=a"), "interval": "100ms", "retries": 0 });
-    TestHost::strategy::<Http>(with(config, options)).unwrap()
+    TestHost::discover::<Http>(with(config, options)).unwrap()
 }
 
 /// Starts a server whose response depends on a number that the test sets.
@@ -242,7 +242,7 @@ fn respects_retry_after() {
 #[test]
 fn rejects_invalid_options() {
     let check = |options: Value, expected: &[&str]| {
-        check_config::<Http>(with(json!({ "url": "http://127.0.0.1/" }), options), expected);
+        check_config("http", with(json!({ "url": "http://127.0.0.1/" }), options), expected);
     };
     for next in [
         json!("link"),
@@ -311,7 +311,8 @@ fn blocking_queries_require_the_header_and_a_single_page() {
     let server = Server::http(|_| Reply::ok("a@h"));
     let host = start(&server, json!({ "index_header": "X-Index" }));
     check_failure(&host, "GET ", "X-Index is missing or is not a number; correct or remove index_header");
-    check_config::<Http>(
+    check_config(
+        "http",
         json!({ "url": "http://consul/", "index_header": "X-Index", "next": "link" }),
         &["index_header: is not allowed together with next"],
     );

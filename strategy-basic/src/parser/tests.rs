@@ -152,10 +152,7 @@ fn a_node_is_ready_if_all_fields_have_their_values() {
     check(items, json!({}), &["a@h", "b@h (not ready)"]);
     for values in [json!([]), json!({ "Status": "running" })] {
         let options = json!({ "path": "/nodes", "ready": { "State": values } });
-        check_config::<crate::File>(
-            options,
-            &["ready.State: is not a value or a list of values; write a field"],
-        );
+        check_config("file", options, &["ready.State: is not a value or a list of values; write a field"]);
     }
 }
 

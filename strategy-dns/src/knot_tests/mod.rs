@@ -16,7 +16,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    Completeness, Reason, Report, Strategy, View,
+    Completeness, Discover, Reason, Report, View,
     host::InstanceStatus,
     serde_json::{Value, json},
     testing::TestHost,
@@ -28,19 +28,19 @@ struct Topology(TestHost, RefCell<BTreeMap<Option<Arc<str>>, View>>);
 
 impl Topology {
     /// Starts a strategy that queries this server at a short interval.
-    fn start<S: Strategy>(server: &str, options: Value) -> Self {
+    fn start<S: Discover>(server: &str, options: Value) -> Self {
         let defaults = json!({ "nameservers": [server], "polling_interval": "100ms", "max_ttl": 0 });
         Self::start_with::<S>(&[defaults, options])
     }
 
     /// Starts a strategy. Later options override earlier ones, and null removes an option.
-    fn start_with<S: Strategy>(options: &[Value]) -> Self {
+    fn start_with<S: Discover>(options: &[Value]) -> Self {
         let mut config = json!({});
         for (key, value) in options.iter().flat_map(|options| options.as_object().unwrap()) {
             config[key] = value.clone();
         }
         config.as_object_mut().unwrap().retain(|_, value| !value.is_null());
-        Self(TestHost::strategy::<S>(config).unwrap(), RefCell::default())
+        Self(TestHost::discover::<S>(config).unwrap(), RefCell::default())
     }
 
     /// Handles a report. Returns whether all lists are complete, and the names of all nodes.

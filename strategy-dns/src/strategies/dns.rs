@@ -1,6 +1,8 @@
 //! Strategy `dns`: each address of a DNS name is a node.
 
-use cluster_sdk::{ConfigError, Context, LocalNode, Result, Strategy};
+use std::time::Duration;
+
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
 
 use crate::{
     basename::Basename,
@@ -12,7 +14,7 @@ use crate::{
 
 /// Strategy `dns`.
 #[derive(Debug)]
-pub struct Dns;
+pub struct Dns(Poller);
 
 dns_options! {
     /// Options of the `dns` strategy, the `DNSPoll` of libcluster. Each address of a DNS name is a node with the name
@@ -56,7 +58,7 @@ fn default_prune() -> bool {
     true
 }
 
-impl Strategy for Dns {
+impl Discover for Dns {
     const NAME: &'static str = "dns";
     type Config = DnsConfig;
 
@@ -70,14 +72,22 @@ impl Strategy for Dns {
         errors
     }
 
-    async fn run(config: DnsConfig, ctx: Context) -> Result<()> {
-        let poller = Poller {
-            queries: config.query.with_basename(config.node_basename.as_ref()),
-            resolver_config: config.common().resolver_config(),
-            schedule: config.common().schedule(),
-            naming: Naming::addresses(&config.resource_types, config.family),
-            coverage: if config.prune { Coverage::AllOrSelection } else { Coverage::Unknown },
-        };
-        poller.run(&ctx).await
+    fn interval(config: &DnsConfig) -> Duration {
+        config.polling_interval.get()
+    }
+
+    fn new(config: &DnsConfig) -> Result<Self> {
+        let queries = config.query.with_basename(config.node_basename.as_ref());
+        let naming = Naming::addresses(&config.resource_types, config.family);
+        let coverage = if config.prune { Coverage::AllOrSelection } else { Coverage::Unknown };
+        Ok(Self(Poller::new(queries, naming, coverage, config.common())))
+    }
+
+    async fn discover(&mut self, _: &DnsConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(ctx).await
+    }
+
+    fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        self.0.next_delay(failures, default)
     }
 }

@@ -1,6 +1,8 @@
 //! Strategy `kubernetes_dns`: each pod of a headless Service is a node, named after its address.
 
-use cluster_sdk::{ConfigError, Context, LocalNode, Result, Strategy};
+use std::time::Duration;
+
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
 
 use crate::{
     basename::Basename,
@@ -13,7 +15,7 @@ use crate::{
 
 /// Strategy `kubernetes_dns`.
 #[derive(Debug)]
-pub struct KubernetesDns;
+pub struct KubernetesDns(Poller);
 
 dns_options! {
     /// Options of the `kubernetes_dns` strategy, the `Kubernetes.DNS` of libcluster. Each pod of a headless Service
@@ -38,7 +40,7 @@ fn default_family() -> IpFamily {
     IpFamily::Ipv4
 }
 
-impl Strategy for KubernetesDns {
+impl Discover for KubernetesDns {
     const NAME: &'static str = "kubernetes_dns";
     type Config = KubernetesDnsConfig;
 
@@ -46,17 +48,21 @@ impl Strategy for KubernetesDns {
         config.common().errors()
     }
 
-    async fn run(config: KubernetesDnsConfig, ctx: Context) -> Result<()> {
-        let poller = Poller {
-            queries: vec![Query {
-                basename: Some(config.application_name.clone()),
-                domain: config.service.clone(),
-            }],
-            resolver_config: config.common().resolver_config(),
-            schedule: config.common().schedule(),
-            naming: Naming::Addresses { types: config.family.types().to_vec(), family: config.family },
-            coverage: Coverage::All,
-        };
-        poller.run(&ctx).await
+    fn interval(config: &KubernetesDnsConfig) -> Duration {
+        config.polling_interval.get()
+    }
+
+    fn new(config: &KubernetesDnsConfig) -> Result<Self> {
+        let query = Query { basename: Some(config.application_name.clone()), domain: config.service.clone() };
+        let naming = Naming::Addresses { types: config.family.types().to_vec(), family: config.family };
+        Ok(Self(Poller::new(vec![query], naming, Coverage::All, config.common())))
+    }
+
+    async fn discover(&mut self, _: &KubernetesDnsConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(ctx).await
+    }
+
+    fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        self.0.next_delay(failures, default)
     }
 }

@@ -1,6 +1,8 @@
 //! Strategy `kubernetes_dns_srv`: each pod of a headless Service is a node, named after its host name.
 
-use cluster_sdk::{ConfigError, Context, LocalNode, Result, Strategy};
+use std::time::Duration;
+
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
 
 use crate::{
     basename::Basename,
@@ -13,7 +15,7 @@ use crate::{
 
 /// Strategy `kubernetes_dns_srv`.
 #[derive(Debug)]
-pub struct KubernetesDnsSrv;
+pub struct KubernetesDnsSrv(Poller);
 
 dns_options! {
     /// Options of the `kubernetes_dns_srv` strategy, the `Kubernetes.DNSSRV` of libcluster. Each pod of a `StatefulSet`
@@ -49,7 +51,7 @@ impl KubernetesDnsSrvConfig {
     }
 }
 
-impl Strategy for KubernetesDnsSrv {
+impl Discover for KubernetesDnsSrv {
     const NAME: &'static str = "kubernetes_dns_srv";
     type Config = KubernetesDnsSrvConfig;
 
@@ -61,16 +63,22 @@ impl Strategy for KubernetesDnsSrv {
         errors
     }
 
-    async fn run(config: KubernetesDnsSrvConfig, ctx: Context) -> Result<()> {
+    fn interval(config: &KubernetesDnsSrvConfig) -> Duration {
+        config.polling_interval.get()
+    }
+
+    fn new(config: &KubernetesDnsSrvConfig) -> Result<Self> {
         let domain = config.lookup_name(environment())?;
-        let poller = Poller {
-            queries: vec![Query { basename: Some(config.application_name.clone()), domain }],
-            resolver_config: config.common().resolver_config(),
-            schedule: config.common().schedule(),
-            naming: Naming::Targets,
-            coverage: Coverage::All,
-        };
-        poller.run(&ctx).await
+        let query = Query { basename: Some(config.application_name.clone()), domain };
+        Ok(Self(Poller::new(vec![query], Naming::Targets, Coverage::All, config.common())))
+    }
+
+    async fn discover(&mut self, _: &KubernetesDnsSrvConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(ctx).await
+    }
+
+    fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        self.0.next_delay(failures, default)
     }
 }
 

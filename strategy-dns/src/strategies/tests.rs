@@ -1,5 +1,5 @@
 use cluster_sdk::{
-    ConfigDuration, LocalNode, Strategy, config,
+    ConfigDuration, Discover, LocalNode, config,
     serde_json::{Value, json},
 };
 
@@ -7,7 +7,7 @@ use super::*;
 use crate::IpFamily;
 
 /// Returns all errors of a config.
-fn errors<S: Strategy>(config: Value) -> Vec<String> {
+fn errors<S: Discover>(config: Value) -> Vec<String> {
     let found = match config::parse::<S::Config>(config) {
         Ok(config) => S::validate(&config, &LocalNode::default()),
         Err(errors) => errors,

@@ -61,6 +61,10 @@ impl Discover for LocalEpmd {
     const NAME: &'static str = "local_epmd";
     type Config = LocalEpmdConfig;
 
+    fn new(_: &LocalEpmdConfig) -> Result<Self> {
+        Ok(Self)
+    }
+
     fn interval(config: &LocalEpmdConfig) -> Duration {
         config.polling_interval.get()
     }
@@ -79,7 +83,7 @@ impl Discover for LocalEpmd {
         errors
     }
 
-    async fn discover(config: &LocalEpmdConfig, ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &LocalEpmdConfig, ctx: &Context) -> Result<View> {
         let local = ctx.local();
         let host = config.host.as_deref().or_else(|| local.name.as_ref().map(NodeName::host));
         let host = host.ok_or_else(|| anyhow::anyhow!("the local node has no name, and host is not set"))?;

@@ -44,13 +44,13 @@ fn all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
         config(json!({ "query": name, "node_basename": "myapp", "family": "ipv4", "resource_types": [kind] }))
     };
     let by_address = [
-        TestHost::strategy::<Dns>(dns("a")).unwrap(),
-        TestHost::strategy::<Dns>(dns("srv")).unwrap(),
-        TestHost::strategy::<KubernetesDns>(config(json!({ "service": name, "application_name": "myapp" })))
+        TestHost::discover::<Dns>(dns("a")).unwrap(),
+        TestHost::discover::<Dns>(dns("srv")).unwrap(),
+        TestHost::discover::<KubernetesDns>(config(json!({ "service": name, "application_name": "myapp" })))
             .unwrap(),
     ];
     let options = json!({ "service": "myapp", "namespace": NAMESPACE, "application_name": "myapp" });
-    let by_name = TestHost::strategy::<KubernetesDnsSrv>(config(options)).unwrap();
+    let by_name = TestHost::discover::<KubernetesDnsSrv>(config(options)).unwrap();
     let api = TestTopology::start(&deployment.cluster, json!({ "prefer": "ipv4" }));
     for replicas in [60, 10, 8] {
         let pods = deployment.scale(replicas);

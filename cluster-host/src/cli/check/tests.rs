@@ -21,6 +21,10 @@ impl Discover for Picky {
     const NAME: &'static str = "picky";
     type Config = PickyConfig;
 
+    fn new(_: &PickyConfig) -> Result<Self> {
+        Ok(Self)
+    }
+
     fn validate(config: &PickyConfig, local: &LocalNode) -> Vec<ConfigError> {
         let wrong = config.hosts.iter().enumerate().filter(|(_, host)| !host.contains('.'));
         let mut errors: Vec<_> =
@@ -31,7 +35,7 @@ impl Discover for Picky {
         errors
     }
 
-    async fn discover(_: &PickyConfig, _: &Context) -> Result<View> {
+    async fn discover(&mut self, _: &PickyConfig, _: &Context) -> Result<View> {
         Ok(View::partial([]))
     }
 }

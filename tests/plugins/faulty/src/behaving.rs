@@ -74,13 +74,17 @@ pub struct StaticList;
 impl Discover for StaticList {
     const NAME: &'static str = "static_list";
     type Config = FixedConfig;
+
+    fn new(_: &FixedConfig) -> Result<Self> {
+        Ok(Self)
+    }
     const INTERVAL: Duration = Duration::from_millis(20);
 
     fn validate(config: &FixedConfig, _: &LocalNode) -> Vec<ConfigError> {
         config.errors()
     }
 
-    async fn discover(config: &FixedConfig, _: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &FixedConfig, _: &Context) -> Result<View> {
         config.view()
     }
 }
