@@ -10,6 +10,9 @@
 //! assert_eq!(error.to_string(), "\"/does/not/exist\" cannot be read: No such file or directory (os error 2)");
 //! ```
 
+#[cfg(feature = "tls-lenient")]
+mod lenient;
+
 use std::{
     fmt,
     fs::File,
@@ -28,6 +31,9 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use rustls_platform_verifier::Verifier;
+
+#[cfg(feature = "tls-lenient")]
+pub use self::lenient::LenientVerifier;
 
 /// Maximum size of a file for TLS.
 const FILE_BYTES_MAX: u64 = 4 << 20;

@@ -20,7 +20,7 @@ use crate::{
     error,
     options::SslMode,
     settings::{Server, Settings},
-    verifier,
+    tls::client_config,
 };
 
 /// Time after which a node of `libcluster_postgres` is gone: three of its heartbeats.
@@ -166,7 +166,7 @@ impl Received {
 
 /// Connects to the first host that accepts. A frozen host delays the next one only briefly.
 async fn connect_any(settings: &Settings) -> Result<(Client, Driver)> {
-    let tls = verifier::client_config(settings)?;
+    let tls = client_config(settings)?;
     let (mut servers, mut attempts, mut reasons) =
         (settings.servers.iter(), FuturesUnordered::new(), Vec::new());
     loop {

@@ -4,7 +4,7 @@
 //! so that each list reads only the changes. `table` has the SQL, and `connection` the connection and its notifications.
 //!
 //! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds the
-//! environment and the options, and `verifier` checks the certificate of the server.
+//! environment and the options, and `tls` selects the checks for the certificate of the server.
 //!
 //! All statements work in the transaction mode of PgBouncer: none is prepared, and none needs a state of the session.
 //! Only notifications need a session. If they do not arrive, the strategy reads the changes every second.
@@ -17,7 +17,7 @@ mod password_file;
 mod settings;
 mod store;
 mod table;
-mod verifier;
+mod tls;
 
 pub use options::{PostgresConfig, SslMode};
 pub use store::Postgres;

@@ -13,7 +13,6 @@ mod error;
 mod files;
 #[cfg(test)]
 mod tests;
-mod verifier;
 
 use std::{
     borrow::Cow,
@@ -23,7 +22,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_sdk::{ConfigError, Reason, Secret};
+use cluster_sdk::{ConfigError, Reason, Secret, tls::LenientVerifier};
 use rustls::{
     ClientConfig, ServerConfig, SupportedProtocolVersion,
     client::Resumption,
@@ -38,7 +37,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 pub(crate) use self::error::TlsError;
-use self::{files::Identity, verifier::LenientVerifier};
+use self::files::Identity;
 
 /// TLS settings for connections to BEAM nodes that run with `-proto_dist inet_tls`. The options have the names of those
 /// in the `ssl_dist_optfile` of such a node. One table replaces its `client` and `server` lists.
@@ -254,22 +253,21 @@ impl TlsConfig {
 
     fn client(&self) -> Result<ClientConfig, TlsError> {
         let provider = Arc::new(ring::default_provider());
-        let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&self.protocol_versions())
             .map_err(TlsError::Setup)?;
         let builder = match (self.verify, &self.server_name_indication) {
             (Verify::None, _) => builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(LenientVerifier::any_certificate(algorithms))),
+                .with_custom_certificate_verifier(Arc::new(LenientVerifier::any_certificate())),
             (Verify::Peer, ServerNameCheck::Any) => {
-                let roots = self.roots()?;
+                let authorities = self.authorities()?.certificates;
                 builder
                     .dangerous()
-                    .with_custom_certificate_verifier(Arc::new(LenientVerifier::any_name(roots, algorithms)))
+                    .with_custom_certificate_verifier(Arc::new(LenientVerifier::any_name(authorities)))
             }
             (Verify::Peer, ServerNameCheck::Host | ServerNameCheck::Name(_)) => {
-                builder.with_root_certificates(self.roots()?)
+                builder.with_root_certificates(self.authorities()?.roots)
             }
         };
         let mut config = match self.identity()? {
@@ -307,7 +305,8 @@ impl TlsConfig {
         &self,
         provider: Arc<CryptoProvider>,
     ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider);
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(self.authorities()?.roots), provider);
         let builder = match self.fail_if_no_peer_cert {
             Some(false) => builder.allow_unauthenticated(),
             Some(true) | None => builder,
@@ -315,8 +314,8 @@ impl TlsConfig {
         builder.build().map_err(|err| TlsError::Setup(rustls::Error::General(err.to_string())))
     }
 
-    fn roots(&self) -> Result<rustls::RootCertStore, TlsError> {
-        files::roots(self.cacertfile.as_deref().ok_or(TlsError::NoCacertfile)?)
+    fn authorities(&self) -> Result<files::Authorities, TlsError> {
+        files::authorities(self.cacertfile.as_deref().ok_or(TlsError::NoCacertfile)?)
     }
 
     fn protocol_versions(&self) -> Vec<&'static SupportedProtocolVersion> {

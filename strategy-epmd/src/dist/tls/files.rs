@@ -24,6 +24,12 @@ pub(super) struct Identity {
     pub(super) files: IdentityFiles,
 }
 
+/// Trusted CA certificates, as they are in the file and as trust anchors.
+pub(super) struct Authorities {
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) roots: RootCertStore,
+}
+
 /// Paths for errors of rustls about their content.
 pub(super) struct IdentityFiles {
     certfile: PathBuf,
@@ -50,13 +56,14 @@ impl IdentityFiles {
 }
 
 /// Reads the trusted CA certificates.
-pub(super) fn roots(cacertfile: &Path) -> Result<RootCertStore, TlsError> {
+pub(super) fn authorities(cacertfile: &Path) -> Result<Authorities, TlsError> {
+    let certificates = certificates("cacertfile", cacertfile)?;
     let mut roots = RootCertStore::empty();
-    for (number, certificate) in (1..).zip(certificates("cacertfile", cacertfile)?) {
+    for (number, certificate) in (1..).zip(&certificates) {
         let path = || cacertfile.to_owned();
-        roots.add(certificate).map_err(|source| TlsError::Ca { path: path(), number, source })?;
+        roots.add(certificate.clone()).map_err(|source| TlsError::Ca { path: path(), number, source })?;
     }
-    Ok(roots)
+    Ok(Authorities { certificates, roots })
 }
 
 /// Returns the permissions of a file. Follows symbolic links.

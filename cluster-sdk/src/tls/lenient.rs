@@ -1,28 +1,16 @@
-//! Checks of the certificate of a server, by the rules of libpq: <https://www.postgresql.org/docs/17/libpq-ssl.html>.
-//!
-//! rustls does the checks. It refuses three things that the commands of the manual of PostgreSQL create, and only these
-//! are checked here: X.509 version 1, a self-signed CA certificate as that of the server, and a host name that is only in
-//! the common name. <https://www.postgresql.org/docs/15/ssl-tcp.html#SSL-CERTIFICATE-CREATION>
+//! Verification of server certificates by the rules of older TLS libraries.
 
-use std::sync::Arc;
-
-use cluster_sdk::{
-    Result,
-    tls::{
-        TlsError, TlsOptions,
-        rustls::{
-            CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-            client::{
-                danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-                verify_server_cert_signed_by_trust_anchor, verify_server_name,
-            },
-            crypto::{self, WebPkiSupportedAlgorithms},
-            pki_types::{
-                CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
-            },
-            server::ParsedCertificate,
-        },
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
+    crypto::{self, WebPkiSupportedAlgorithms},
+    pki_types::{
+        CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
+    },
+    server::ParsedCertificate,
 };
 use webpki::RawPublicKeyEntity;
 use x509_cert::{
@@ -39,32 +27,48 @@ use x509_cert::{
     },
 };
 
-use crate::{options::SslMode, settings::Settings};
-
+/// Verifier for protocols whose usual clients check less than rustls does (feature `tls-lenient`).
+///
+/// It always checks the signature of the handshake, which proves that the server has the private key. rustls
+/// also does the other checks, except for three forms that it refuses and OpenSSL accepts:
+///
+/// - a certificate of X.509 version 1, if a trusted CA has signed it directly
+/// - a trusted CA certificate as the certificate of the server
+/// - a host name that is only in the common name
+///
+/// [The manual of PostgreSQL](https://www.postgresql.org/docs/15/ssl-tcp.html#SSL-CERTIFICATE-CREATION)
+/// creates all three.
 #[derive(Debug)]
-struct Verifier {
-    /// Certificates in the CA file. Without that file, any certificate is accepted.
+pub struct LenientVerifier {
+    /// Trusted CA certificates. `None` accepts any certificate.
     authorities: Option<Vec<CertificateDer<'static>>>,
     verifies_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// Reads the files, and returns the TLS configuration for one connection.
-pub(crate) fn client_config(settings: &Settings) -> Result<ClientConfig, TlsError> {
-    let unused = TlsOptions::default();
-    let tls = if settings.mode == SslMode::Disable { &unused } else { &settings.tls };
-    let (authorities, verifies_name) = (tls.ca_certificates()?, settings.mode == SslMode::VerifyFull);
-    let mut config = if authorities.is_none() && settings.mode >= SslMode::VerifyCa {
-        tls.client_config()?
-    } else {
+impl LenientVerifier {
+    /// Creates a verifier that accepts any certificate, like `sslmode=require` of libpq and `verify_none` of
+    /// Erlang. The connection is encrypted, but the server is not authenticated.
+    #[must_use]
+    pub fn any_certificate() -> Self {
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
-        tls.client_config_with(Arc::new(Verifier { authorities, verifies_name, algorithms }))?
-    };
-    config.enable_sni = settings.has_sni;
-    Ok(config)
+        Self { authorities: None, verifies_name: false, algorithms }
+    }
+
+    /// Creates a verifier that accepts any name in a certificate of these CAs, like `sslmode=verify-ca`.
+    #[must_use]
+    pub fn any_name(authorities: Vec<CertificateDer<'static>>) -> Self {
+        Self { authorities: Some(authorities), ..Self::any_certificate() }
+    }
+
+    /// Creates a verifier that requires a certificate of these CAs for the host, like `sslmode=verify-full`.
+    #[must_use]
+    pub fn new(authorities: Vec<CertificateDer<'static>>) -> Self {
+        Self { verifies_name: true, ..Self::any_name(authorities) }
+    }
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for LenientVerifier {
     fn verify_server_cert(
         &self,
         server: &CertificateDer<'_>,
@@ -149,8 +153,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-impl Verifier {
-    /// Verifies that a certificate of the CA file has signed a certificate. There is no search for a longer chain.
+impl LenientVerifier {
+    /// Verifies that a trusted CA has signed a certificate. There is no search for a longer chain.
     fn verify_issuer(
         &self,
         certificate: &Certificate,
