@@ -98,7 +98,8 @@ typedef struct {
 typedef struct {
     uint64_t functions;
     const void *reserved;
-    uint64_t (*ping)(const void *ctx, uint64_t value);
+    /* If the context of `start` has heartbeat_ms, the thread of the instance must call this at that interval. */
+    void (*heartbeat)(const void *ctx);
     void (*log)(const void *ctx, uint32_t level, libcluster_bytes target, libcluster_bytes message);
     /* A report: begin, chunks of complete records, commit. The commit returns whether the host accepts it. */
     uint32_t (*report_begin)(const void *ctx, uint32_t kind, uint32_t completeness, uint64_t ttl_ms);
@@ -138,7 +139,6 @@ typedef struct {
 typedef struct {
     uint64_t functions; /* LIBCLUSTER_FUNCTIONS */
     const void *reserved;
-    uint64_t (*ping)(uint64_t value);
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
      * the booleans connections_persist, uses_addresses and tracks_local_node. Strategies may have announces_local_node.
      *
@@ -163,9 +163,8 @@ typedef struct {
     /* Frees the instance, or returns BUSY if its thread still runs. */
     uint32_t (*destroy)(const void *instance);
 } libcluster_table;
-#define LIBCLUSTER_FUNCTIONS 0x1ff
+#define LIBCLUSTER_FUNCTIONS 0xff
 
-static inline uint64_t libcluster_ping(uint64_t value) { return value; }
 static inline void libcluster_no_update(const void *instance, libcluster_bytes local) { (void)instance, (void)local; }
 static inline uint32_t libcluster_no_submit(const void *instance, uint64_t op, uint32_t kind, libcluster_bytes record,
                                             uint64_t deadline_ms) {
@@ -174,7 +173,7 @@ static inline uint32_t libcluster_no_submit(const void *instance, uint64_t op, u
 }
 static inline void libcluster_no_cancel(const void *instance, uint64_t op) { (void)instance, (void)op; }
 #define LIBCLUSTER_DEFAULTS                                                                                                \
-    .functions = LIBCLUSTER_FUNCTIONS, .ping = libcluster_ping, .update = libcluster_no_update,                            \
+    .functions = LIBCLUSTER_FUNCTIONS, .update = libcluster_no_update,                                                     \
     .submit = libcluster_no_submit, .cancel = libcluster_no_cancel
 
 /* Description of the plugin. The exports are "s:NAME" for a strategy and "c:NAME" for a connector, separated by spaces. */

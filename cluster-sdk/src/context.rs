@@ -266,13 +266,6 @@ impl Context {
             }
         }
     }
-
-    #[doc(hidden)]
-    /// Calls the daemon, and returns the same number. For benchmarks.
-    #[must_use]
-    pub fn ping(&self, value: u64) -> Option<u64> {
-        self.shared.host.ping(value)
-    }
 }
 
 impl Clone for Context {

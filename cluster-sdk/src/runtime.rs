@@ -80,7 +80,7 @@ fn work(
     let context = Context::new(Arc::clone(shared));
     if let Some(interval) = settings.heartbeat {
         // The first heartbeat is sent before any code of the plugin runs.
-        shared.host.ping(0);
+        shared.host.heartbeat();
         tasks.spawn_local(send_heartbeats(Arc::clone(shared), interval));
     }
     let ended = guarded(|| {
@@ -102,9 +102,9 @@ fn work(
 
 /// Sends heartbeats, unless the thread is blocked.
 async fn send_heartbeats(shared: Arc<SharedState>, interval: Duration) {
-    for number in 1.. {
+    loop {
         sleep(interval).await;
-        shared.host.ping(number);
+        shared.host.heartbeat();
     }
 }
 

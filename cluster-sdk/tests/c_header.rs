@@ -194,7 +194,7 @@ fn differences_are_detected() {
     for (from, to) in [
         ("LIBCLUSTER_MALFORMED == 3u", "LIBCLUSTER_MALFORMED == 4u"),
         ("offsetof(libcluster_host, log) == 24", "offsetof(libcluster_host, log) == 32"),
-        ("uint64_t (*)(uint64_t)", "uint32_t (*)(uint64_t)"),
+        ("uint32_t (*)(libcluster_sink)", "uint64_t (*)(libcluster_sink)"),
         ("sizeof(libcluster_table) == ", "sizeof(libcluster_table) == 8 + "),
     ] {
         assert!(valid.contains(from), "{from}");

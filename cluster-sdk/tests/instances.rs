@@ -523,9 +523,9 @@ fn waiting_instance_sends_heartbeats() {
     let heartbeat = Some(Duration::from_millis(1));
     let running = plugin.start_with(&start(json!(["healthy", "wait"])), heartbeat, Arc::new(Calls(calls)));
     let next = || called.recv_timeout(cluster_sdk::testing::WAIT_MAX).unwrap();
-    assert_eq!(next(), "Ping(0)");
+    assert_eq!(next(), "Heartbeat");
     assert!(next().starts_with("Status"));
-    assert_eq!([next(), next(), next()], ["Ping(1)", "Ping(2)", "Ping(3)"]);
+    assert_eq!([next(), next(), next()], ["Heartbeat"; 3]);
     running.unwrap().stop(StopReason::Restart, Duration::from_secs(2));
     while !next().starts_with("Exited") {}
 
@@ -533,7 +533,7 @@ fn waiting_instance_sends_heartbeats() {
     let steps = json!(["block", "fail"]);
     let running = plugin.start_with(&start(steps), heartbeat, Arc::new(Calls(calls))).unwrap();
     let calls: Vec<_> = called.iter().take_while(|call| !call.starts_with("Exited")).collect();
-    assert_eq!(calls, ["Ping(0)"]);
+    assert_eq!(calls, ["Heartbeat"]);
     drop(running);
 }
 

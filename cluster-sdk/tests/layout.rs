@@ -140,7 +140,7 @@ mod minor_versions {
     #[sabi(kind(Prefix(prefix_ref = Old_Ref, prefix_fields = Old_Prefix)))]
     struct Old {
         #[sabi(last_prefix_field)]
-        ping: extern "C" fn(u64) -> u64,
+        echo: extern "C" fn(u64) -> u64,
     }
 
     #[repr(C)]
@@ -148,14 +148,14 @@ mod minor_versions {
     #[sabi(kind(Prefix(prefix_ref = New_Ref, prefix_fields = New_Prefix)))]
     struct New {
         #[sabi(last_prefix_field)]
-        ping: extern "C" fn(u64) -> u64,
+        echo: extern "C" fn(u64) -> u64,
         added: extern "C" fn(),
     }
 
-    const OLD: &WithMetadata<Old> = &WithMetadata::new(Old { ping });
-    const NEW: &WithMetadata<New> = &WithMetadata::new(New { ping, added });
+    const OLD: &WithMetadata<Old> = &WithMetadata::new(Old { echo });
+    const NEW: &WithMetadata<New> = &WithMetadata::new(New { echo, added });
 
-    extern "C" fn ping(value: u64) -> u64 {
+    extern "C" fn echo(value: u64) -> u64 {
         value
     }
 
@@ -167,10 +167,10 @@ mod minor_versions {
         assert!(New_Ref(new).added().is_some());
         // SAFETY: both tables start with the same functions.
         let new_in_old_host = Old_Ref(unsafe { new.cast::<Old_Prefix>() });
-        assert_eq!(new_in_old_host.ping()(7), 7);
+        assert_eq!(new_in_old_host.echo()(7), 7);
         // SAFETY: as above; the table contains the number of its functions.
         let old_in_new_host = New_Ref(unsafe { old.cast::<New_Prefix>() });
-        assert_eq!(old_in_new_host.ping()(7), 7);
+        assert_eq!(old_in_new_host.echo()(7), 7);
         assert!(old_in_new_host.added().is_none(), "the host knows that the function does not exist");
     }
 }

@@ -118,25 +118,12 @@ fn concurrent_reports_do_not_mix() {
 #[test]
 fn context_does_nothing_after_the_end() {
     let (host, context) = start(3);
-    assert_eq!(context.ping(7), Some(7));
+    assert_eq!(context.report(View::complete([])), Ok(()));
     host.stop().unwrap();
     drop(host);
     assert_eq!(context.report(View::complete([])), Err(ReportError::Stopping));
     context.degraded("still here");
     context.count("late", 1);
-    assert_eq!(context.ping(7), None);
-}
-
-#[test]
-fn pings_allocate_nothing() {
-    let (host, context) = start(4);
-    let plugin = cluster_sdk::host::LoadedPlugin::from_entry(plugin()).unwrap();
-    let before = ALLOCATIONS.get();
-    for value in 0..1_000 {
-        assert_eq!((plugin.ping(value), context.ping(value)), (value, Some(value)));
-    }
-    assert_eq!(ALLOCATIONS.get(), before);
-    drop(host);
 }
 
 /// The only allocations are the copy and the index of the host.

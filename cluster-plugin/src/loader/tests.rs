@@ -24,7 +24,6 @@ fn loads_each_file_once() {
     assert_eq!((mappings(&one), mappings(&two)), (0, 0), "a scan loads nothing");
     let load = |name| load(registry.find(ExportKind::Strategy, name).unwrap()).unwrap();
     for name in ["one", "two"] {
-        assert_eq!(load(name).ping(7), 7);
         assert!(!load(name).describe().unwrap().is_empty());
     }
     let loaded = (mappings(&one), mappings(&two));

@@ -288,10 +288,7 @@ impl Dispatcher {
             }
         };
         match call {
-            Call::Ping(_) => {
-                self.deadlines.on_heartbeat(Instant::now());
-                self.receiver.call(call);
-            }
+            Call::Heartbeat => self.deadlines.on_heartbeat(Instant::now()),
             Call::ReportBegin { .. } => self.report = self.receiver.call(call),
             Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
             // The report was rejected, so its other chunks are ignored.

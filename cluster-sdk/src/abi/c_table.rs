@@ -12,8 +12,8 @@ use abi_stable::prefix_type::PrefixRef;
 use super::table::{PluginTable_Prefix, PluginTable_Ref};
 
 /// Functions of version 1.0, in the order of the table. `LIBCLUSTER_FUNCTIONS` has a bit for each of them.
-const FUNCTIONS: [&str; 9] =
-    ["ping", "describe", "validate", "start", "update", "stop", "submit", "cancel", "destroy"];
+const FUNCTIONS: [&str; 8] =
+    ["describe", "validate", "start", "update", "stop", "submit", "cancel", "destroy"];
 
 /// Start of `libcluster_table`.
 #[repr(C)]
@@ -64,8 +64,9 @@ mod tests {
         let rust = PluginFunctions::<Empty>::TABLE.to_prefix_ref().to_raw_ptr().cast::<c_void>();
         // SAFETY: it points to a static table.
         let table = unsafe { table(rust) }.unwrap();
-        // SAFETY: the function exists.
-        assert_eq!(unsafe { table.ping()(7) }, 7);
+        let expected = PluginFunctions::<Empty>::TABLE;
+        assert_eq!(table.describe() as usize, expected.describe() as usize);
+        assert_eq!(table.destroy() as usize, expected.destroy() as usize);
     }
 
     #[test]
@@ -77,8 +78,8 @@ mod tests {
             // SAFETY: the table lives until the end of the call, and is not used afterwards.
             unsafe { table((&raw const c_table).cast()) }.err().unwrap()
         };
-        assert!(error(0xff, 0).ends_with("`functions` is 0xff; set it to LIBCLUSTER_FUNCTIONS"));
-        assert!(error(0x1ff, 5).ends_with("its function `stop` is NULL"));
+        assert!(error(0x7f, 0).ends_with("`functions` is 0x7f; set it to LIBCLUSTER_FUNCTIONS"));
+        assert!(error(0xff, 4).ends_with("its function `stop` is NULL"));
         // SAFETY: a null pointer is allowed.
         assert!(unsafe { table(std::ptr::null()) }.is_err());
     }

@@ -6,11 +6,7 @@
     reason = "one promise of the caller covers all that a call was given"
 )]
 
-use std::{
-    marker::PhantomData,
-    panic::{self, AssertUnwindSafe},
-    sync::Arc,
-};
+use std::{marker::PhantomData, sync::Arc};
 
 use abi_stable::prefix_type::WithMetadata;
 
@@ -28,7 +24,7 @@ pub(super) struct HostFunctions<C>(PhantomData<C>);
 
 impl<C: RawHostCalls> HostFunctions<C> {
     const VALUE: &'static WithMetadata<HostTable> = &WithMetadata::new(HostTable {
-        ping: ping::<C>,
+        heartbeat: heartbeat::<C>,
         log: log::<C>,
         report_begin: report_begin::<C>,
         report_chunk: report_chunk::<C>,
@@ -67,10 +63,9 @@ unsafe fn borrow<'a>(reason: RawReason) -> ReasonBytes<'a> {
     unsafe { ReasonBytes { message: reason.message.as_slice(), help: reason.help.as_slice() } }
 }
 
-unsafe extern "C" fn ping<C: RawHostCalls>(ctx: HostCtx, value: u64) -> u64 {
+unsafe extern "C" fn heartbeat<C: RawHostCalls>(ctx: HostCtx) {
     // SAFETY: see the heading.
-    let calls = unsafe { &*ctx.0.cast::<C>() };
-    panic::catch_unwind(AssertUnwindSafe(|| calls.ping(value))).unwrap_or(u64::MAX)
+    unsafe { call::<C>(ctx, Call::Heartbeat) };
 }
 
 unsafe extern "C" fn log<C: RawHostCalls>(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes) {

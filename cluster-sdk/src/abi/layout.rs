@@ -115,10 +115,10 @@ mod tests {
         };
     }
 
-    version!(first { ping: extern "C" fn(u64) -> u64; stop: extern "C" fn(u32) });
-    version!(second { ping: extern "C" fn(u64) -> u64; stop: extern "C" fn(u32); more: extern "C" fn(u8) });
-    version!(changed { ping: extern "C" fn(u32) -> u64; stop: extern "C" fn(u32) });
-    version!(swapped { stop: extern "C" fn(u32); ping: extern "C" fn(u64) -> u64 });
+    version!(first { echo: extern "C" fn(u64) -> u64; stop: extern "C" fn(u32) });
+    version!(second { echo: extern "C" fn(u64) -> u64; stop: extern "C" fn(u32); more: extern "C" fn(u8) });
+    version!(changed { echo: extern "C" fn(u32) -> u64; stop: extern "C" fn(u32) });
+    version!(swapped { stop: extern "C" fn(u32); echo: extern "C" fn(u64) -> u64 });
 
     fn layout<T: StableAbi>() -> &'static TypeLayout {
         T::LAYOUT
@@ -137,7 +137,7 @@ mod tests {
             }
         }
         let line = compare(first, 0, layout::<changed::Table_Ref>(), 0).unwrap_err();
-        assert!(line.starts_with("ABI layout differs at ping: mismatched"), "{line}");
+        assert!(line.starts_with("ABI layout differs at echo: mismatched"), "{line}");
         let line = compare(second, 1, first, 1).unwrap_err();
         assert!(line.contains("too many fields"), "one minor version must be one set of functions: {line}");
     }

@@ -54,7 +54,6 @@ use crate::{
 /// let errors = validate("here", serde_json::json!({ "port": 1 }))?;
 /// assert_eq!(errors[0].path, "port");
 /// assert!(matches!(validate("there", serde_json::json!({})), Err(PluginError::Unknown(_))));
-/// assert_eq!(plugin.ping(7), 7);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy)]
@@ -163,13 +162,6 @@ impl LoadedPlugin {
         Self { table: PluginFunctions::<P>::TABLE }
     }
 
-    /// Returns the same number.
-    #[must_use]
-    pub fn ping(&self, value: u64) -> u64 {
-        // SAFETY: the table was checked.
-        unsafe { self.table.ping()(value) }
-    }
-
     /// Returns the strategies and connectors of the plugin.
     ///
     /// # Errors
@@ -213,7 +205,7 @@ impl LoadedPlugin {
     }
 
     /// Starts an instance with raw callbacks, for a process that forwards the calls to the host. With a
-    /// heartbeat, the instance calls `ping` at this interval, unless its thread is blocked.
+    /// heartbeat, the instance sends `Call::Heartbeat` at this interval, unless its thread is blocked.
     ///
     /// # Errors
     /// Same as [`LoadedPlugin::start`].

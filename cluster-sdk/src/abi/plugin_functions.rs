@@ -7,7 +7,7 @@
     reason = "one guarantee of the caller covers all arguments of a call"
 )]
 
-use std::{hint::black_box, marker::PhantomData, panic, time::Duration};
+use std::{marker::PhantomData, time::Duration};
 
 use abi_stable::prefix_type::WithMetadata;
 use serde_json::Value;
@@ -33,7 +33,6 @@ pub(crate) struct PluginFunctions<P>(PhantomData<P>);
 
 impl<P: Plugin> PluginFunctions<P> {
     const VALUE: &'static WithMetadata<PluginTable> = &WithMetadata::new(PluginTable {
-        ping,
         describe: describe::<P>,
         validate: validate::<P>,
         start: start::<P>,
@@ -63,12 +62,6 @@ impl From<Panicked> for CallError {
     fn from(panicked: Panicked) -> Self {
         Self::new(Code::PANICKED, format!("panicked: {panicked}"))
     }
-}
-
-unsafe extern "C" fn ping(value: u64) -> u64 {
-    // `black_box` keeps the compiler from removing the call, so that its duration can be measured.
-    panic::catch_unwind(|| black_box(std::convert::identity::<u64> as fn(u64) -> u64)(value))
-        .unwrap_or(u64::MAX)
 }
 
 unsafe extern "C" fn describe<P: Plugin>(sink: Sink) -> Code {

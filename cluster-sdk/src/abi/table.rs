@@ -85,7 +85,7 @@ pub struct StartArgs {
     /// Config as JSON.
     pub config: Bytes,
     /// JSON with `topology`, `local` and `log_level`. If `heartbeat_ms` is set, the working thread must call
-    /// `ping` at this interval, first before any work. Ignore unknown keys.
+    /// `heartbeat` at this interval, first before any work. Ignore unknown keys.
     pub context: Bytes,
     /// Functions of the host.
     pub host: HostTable_Ref,
@@ -244,8 +244,8 @@ codes! {
 #[sabi(kind(Prefix(prefix_ref = HostTable_Ref, prefix_fields = HostTable_Prefix)))]
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct HostTable {
-    /// Returns the same number. Also the heartbeat of an isolated plugin.
-    pub ping: unsafe extern "C" fn(ctx: HostCtx, value: u64) -> u64,
+    /// Reports that the thread of the instance is not blocked: see `heartbeat_ms` in [`StartArgs::context`].
+    pub heartbeat: unsafe extern "C" fn(ctx: HostCtx),
     /// Logs a line in UTF-8.
     pub log: unsafe extern "C" fn(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes),
     /// Begins a report. An earlier report without a commit is discarded.
@@ -288,8 +288,6 @@ pub struct HostTable {
 #[sabi(kind(Prefix(prefix_ref = PluginTable_Ref, prefix_fields = PluginTable_Prefix)))]
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct PluginTable {
-    /// Returns the same number.
-    pub ping: unsafe extern "C" fn(value: u64) -> u64,
     /// Writes a JSON list of objects with `kind`, `name`, `description`, `schema` and `diagnoses`. Connectors
     /// also have `connections_persist`, `uses_addresses` and `tracks_local_node`. Strategies may have
     /// `announces_local_node`.

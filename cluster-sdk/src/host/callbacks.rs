@@ -57,10 +57,6 @@ use crate::{LocalReport, ReportError};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait HostCallbacks: Send + Sync {
-    /// Returns the same number.
-    fn ping(&self, value: u64) -> u64 {
-        value
-    }
     /// Handles a log line. Call [`LogRecord::emit`]: if the plugin is linked into this program, events of
     /// `tracing` macros are lost here.
     fn log(&self, record: &LogRecord<'_>);

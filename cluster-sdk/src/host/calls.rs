@@ -42,8 +42,8 @@ impl<'a> From<&'a Reason> for ReasonBytes<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the parameters are those of the functions of `HostTable`")]
 pub enum Call<'a> {
-    /// Number to return. Also the heartbeat of an isolated plugin.
-    Ping(u64),
+    /// Heartbeat of an instance in a plugin process.
+    Heartbeat,
     /// Log line.
     Log { level: LevelCode, target: &'a [u8], message: &'a [u8] },
     /// Start of a report.
@@ -170,11 +170,6 @@ pub enum Call<'a> {
 pub trait RawHostCalls: Send + Sync {
     /// Handles a call. Returns [`Code::OK`] for calls without a result.
     fn call(&self, call: Call<'_>) -> Code;
-    /// Returns the same number.
-    fn ping(&self, value: u64) -> u64 {
-        self.call(Call::Ping(value));
-        value
-    }
     /// Registers an operation whose result is expected.
     fn expect(&self, op: u64) {
         let _: u64 = op;

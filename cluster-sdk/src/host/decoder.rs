@@ -297,7 +297,7 @@ impl CallDecoder {
 impl RawHostCalls for CallDecoder {
     fn call(&self, call: Call<'_>) -> Code {
         match call {
-            Call::Ping(value) => drop(self.ping(value)),
+            Call::Heartbeat => {}
             Call::Log { level, target, message } => {
                 let (target, message) = (String::from_utf8_lossy(target), String::from_utf8_lossy(message));
                 let level = level.level();
@@ -324,10 +324,6 @@ impl RawHostCalls for CallDecoder {
             Call::Exited { kind, reason } => self.exited(kind, reason),
         }
         Code::OK
-    }
-
-    fn ping(&self, value: u64) -> u64 {
-        self.callbacks.ping(value)
     }
 
     fn expect(&self, op: u64) {

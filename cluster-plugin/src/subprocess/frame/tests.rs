@@ -15,7 +15,7 @@ const REASON: ReasonBytes<'_> = ReasonBytes { message: BYTES, help: b"" };
 
 fn to_host() -> Vec<ToHost<'static>> {
     let calls = [
-        Call::Ping(u64::MAX),
+        Call::Heartbeat,
         Call::Log { level: LevelCode::WARN, target: b"module", message: BYTES },
         Call::ReportBegin {
             kind: ReportCode::APPLY,

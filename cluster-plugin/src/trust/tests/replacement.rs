@@ -90,11 +90,11 @@ fn loads_the_sealed_copy_once() {
     let sealed_copies = || mappings("/memfd:cluster-host-plugin");
     let before = sealed_copies();
     let source: Source<'_> = registry.find(ExportKind::Strategy, "fixed").unwrap();
-    assert_eq!(load(source).unwrap().ping(7), 7);
+    assert!(!load(source).unwrap().describe().unwrap().is_empty());
     let loaded = sealed_copies();
     assert!(loaded > before);
     assert_eq!(mappings(fixture.file().to_str().unwrap()), 0);
     fs::remove_file(fixture.file()).unwrap();
-    assert_eq!(load(source).unwrap().ping(7), 7);
+    assert!(!load(source).unwrap().describe().unwrap().is_empty());
     assert_eq!(sealed_copies(), loaded);
 }

@@ -206,7 +206,7 @@ fn messages() -> Result<Vec<u8>> {
     Node::try_new("cut@10.0.0.1")?.encode(&mut records);
     let mut messages = Vec::new();
     for call in [
-        Call::Ping(0),
+        Call::Heartbeat,
         Call::Log { level: LevelCode::ERROR, target: b"module", message: b"log" },
         Call::ReportBegin { kind: ReportCode::RESET, completeness: CompletenessCode::COMPLETE, ttl_ms: 0 },
         Call::ReportChunk { section: SectionCode::UPSERTS, records: &records },
