@@ -70,6 +70,7 @@
 //! ```
 //!
 //! - A client is cheap to clone and keeps connections open. It can be a field of a configuration.
+//! - [`Request::lines`] reads a response while it arrives, for a watch.
 //! - Proxies are taken from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
 //! - Redirects and next pages are followed on the same server only, because headers may contain secrets. Redirects are
 //!   followed for GET and HEAD only.
@@ -79,6 +80,7 @@
 
 mod cache;
 mod error;
+mod lines;
 mod options;
 mod pages;
 #[cfg(feature = "fake-clock")]
@@ -100,6 +102,7 @@ use serde::{Deserialize, Deserializer, de};
 use self::transport::Transport;
 pub use self::{
     error::{HttpError, HttpErrorKind},
+    lines::Lines,
     options::HttpOptions,
     pages::{PAGES_MAX, Pages, Pagination},
     request::Request,

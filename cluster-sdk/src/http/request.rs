@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{
     error::HttpError,
+    lines::Lines,
     pages::{Pages, Pagination},
     request_parts::RequestParts,
     response::Response,
@@ -142,6 +143,15 @@ impl Request {
     /// [`HttpError`], also if the response is not JSON, or has another type.
     pub async fn json<T: DeserializeOwned>(self) -> Result<T, HttpError> {
         self.transport.send(&self.parts).await?.json()
+    }
+
+    /// Sends the request on a new connection, and returns when the headers of the response have arrived. The
+    /// option `timeout` applies only until then. There are no retries and no redirects.
+    ///
+    /// # Errors
+    /// [`HttpError`], also for a status other than 200 to 299.
+    pub async fn lines(self) -> Result<Lines, HttpError> {
+        self.transport.stream(&self.parts).await
     }
 
     /// Returns the pages of a list. They are requested one by one.

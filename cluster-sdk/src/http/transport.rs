@@ -20,6 +20,7 @@ use super::paused_clock;
 use super::{
     cache::Cache,
     error::{Failure, HttpError, HttpErrorKind},
+    lines::Lines,
     options::HttpOptions,
     redact::SentSecrets,
     request_parts::RequestParts,
@@ -96,6 +97,32 @@ impl Transport {
         Err(HttpError::new(&request.method, &url, failure))
     }
 
+    /// Sends a request once, and returns a successful response before its body has arrived.
+    pub(super) async fn stream(&self, request: &RequestParts) -> Result<Lines, HttpError> {
+        let (url, bytes_max) = (request.url()?, self.options.body_bytes_max);
+        let opened = self.with_timeout(async {
+            let mut secrets = SentSecrets::default();
+            let message = request.to_reqwest(&self.options, url, &mut secrets)?;
+            let client = build(self.tls_files(url)?.as_ref(), self.options.unix_socket.as_deref())?;
+            let stream = client.execute(message).await.map_err(Failure::of_client)?;
+            if stream.status().is_success() {
+                return Ok(stream);
+            }
+            let Received { status, body, .. } = read(stream, bytes_max).await?;
+            Err(Failure::of_status(status, &response::detail(&body, &secrets)))
+        });
+        let stream = opened.await.map_err(|failure| HttpError::new(&request.method, url, failure))?;
+        let head = Response {
+            method: request.method.clone(),
+            url: url.clone(),
+            status: stream.status(),
+            headers: stream.headers().clone(),
+            body: Bytes::new(),
+            is_unchanged: false,
+        };
+        Ok(Lines::new(head, stream, bytes_max))
+    }
+
     async fn send_with_retries(&self, request: &RequestParts, url: &Url) -> Result<Response, HttpError> {
         let mut attempts = 0;
         loop {
@@ -126,25 +153,26 @@ impl Transport {
     }
 
     async fn attempt(&self, request: &RequestParts, url: &Url) -> Attempt {
+        let mut secrets = SentSecrets::default();
+        match self.with_timeout(self.exchange(request, url, &mut secrets)).await {
+            Ok(received) => self.evaluate(request, url, received, &secrets),
+            Err(failure) => Attempt { result: Err(failure), retry_after: None },
+        }
+    }
+
+    async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         #[cfg(feature = "fake-clock")]
         let _until_answered = paused_clock::PausedClock::hold();
         let limit = self.options.timeout.get();
-        let mut secrets = SentSecrets::default();
-        match timeout(limit, self.exchange(request, url, &mut secrets)).await {
-            Ok(Ok(received)) => self.evaluate(request, url, received, &secrets),
-            Ok(Err(failure)) => {
-                let failure = failure.on_socket(self.options.unix_socket.as_deref());
-                Attempt { result: Err(failure), retry_after: None }
-            }
-            Err(_elapsed) => {
-                let message = format!("no complete response within {} ms", limit.as_millis());
-                let failure = Failure::new(HttpErrorKind::Timeout, message);
-                Attempt {
-                    result: Err(failure.with_help("check the server, or raise timeout")),
-                    retry_after: None,
-                }
-            }
-        }
+        let result = timeout(limit, work).await.unwrap_or_else(|_elapsed| {
+            let message = format!("no complete response within {} ms", limit.as_millis());
+            Err(Failure::new(HttpErrorKind::Timeout, message).with_help("check the server, or raise timeout"))
+        });
+        result.map_err(|failure| failure.on_socket(self.options.unix_socket.as_deref()))
+    }
+
+    fn tls_files(&self, url: &Url) -> Result<Option<TlsFiles>, Failure> {
+        Ok(url.is_https().then(|| self.options.tls().read()).transpose()?)
     }
 
     /// Sends one request and reads the complete response.
@@ -160,7 +188,7 @@ impl Transport {
         {
             message.headers_mut().insert(header::IF_NONE_MATCH, etag);
         }
-        let files = if url.is_https() { Some(self.options.tls().read()?) } else { None };
+        let files = self.tls_files(url)?;
         let bytes_max = self.options.body_bytes_max;
         // The server may close an idle connection at any time. A request that must not be sent twice uses a new one.
         let kept = self.state().client.clone().filter(|(of, _)| request.is_repeatable && *of == files);
@@ -237,7 +265,10 @@ async fn receive(
     request: reqwest::Request,
     bytes_max: u64,
 ) -> Result<Received, Failure> {
-    let mut response = client.execute(request).await.map_err(Failure::of_client)?;
+    read(client.execute(request).await.map_err(Failure::of_client)?, bytes_max).await
+}
+
+async fn read(mut response: reqwest::Response, bytes_max: u64) -> Result<Received, Failure> {
     let limit = usize::try_from(bytes_max).unwrap_or(usize::MAX);
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await.map_err(Failure::of_client)? {

@@ -3,6 +3,7 @@
 
 mod connections;
 mod fake_clock;
+mod lines;
 mod pages;
 mod requests;
 mod retries;
