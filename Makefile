@@ -76,7 +76,7 @@ test-long: setup-test-all ## Run tests that take long, or need servers, a browse
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
-test-real: setup-tests ## Run tests with real Kubernetes, CoreDNS, Consul, Nomad, OTP 29 and Gleam. Needs micromamba
+test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, OTP 29 and Gleam. Needs micromamba
 	scripts/setup-tests.sh real
 	$(CARGO) fetch --locked
 	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real

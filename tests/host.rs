@@ -56,6 +56,7 @@ pub(crate) const EPMD: &str = "libstrategy_epmd.so";
 pub(crate) const GOSSIP: &str = "libstrategy_gossip.so";
 pub(crate) const K8S: &str = "libstrategy_k8s.so";
 pub(crate) const POSTGRES: &str = "libstrategy_postgres.so";
+pub(crate) const ETCD: &str = "libplugin_etcd.so";
 pub(crate) const REDIS: &str = "libplugin_redis.so";
 pub(crate) const FAULTY: &str = "libplugin_faulty.so";
 pub(crate) const TCP_CONNECTOR: &str = "libplugin_tcp_connector.so";

@@ -2,6 +2,8 @@
 
 #[path = "postgres/connection_strings.rs"]
 mod connection_strings;
+#[path = "postgres/etcd.rs"]
+mod etcd;
 #[path = "postgres/redis.rs"]
 mod redis;
 // The tests of the crate use the same server.

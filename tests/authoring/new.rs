@@ -96,12 +96,20 @@ fn a_new_watching_strategy_finds_nodes() {
     drop(registry.join().unwrap());
 }
 
+/// A daemon with the `cluster.toml` of the new crate announces its node, and another daemon finds it.
 #[test]
 #[ignore = "make test-all"]
-fn a_new_registry_strategy_describes_its_options() {
-    let new = Crate::new(&["--registry", "redis"], "strategy-redis");
-    let (code, described, _) = new.host(&["strategies", "redis"]);
-    assert!(code == Some(0) && described.contains("Nodes that meet in Redis."), "{described}");
+fn a_new_registry_strategy_finds_nodes() {
+    let new = Crate::new(&["--registry", "store"], "strategy-store");
+    let config = fs::read_to_string(new.path.join("cluster.toml")).unwrap();
+    let config = config.replace("/tmp", new.directory.path().to_str().unwrap());
+    let start = |name| {
+        let (config, plugins) = (config.replace("one@", name), new.plugins.path().to_owned());
+        Host::start(Launch { config, plugins, ..Launch::default() })
+    };
+    for host in &[start("one@"), start("two@")] {
+        host.wait_up(&["one@127.0.0.1", "two@127.0.0.1"]);
+    }
 }
 
 #[test]
@@ -190,6 +198,23 @@ fn new_crates_contain_the_tested_templates() {
             let tested = fs::read_to_string(templates.join(kind).join(file));
             assert_eq!(written.unwrap(), tested.unwrap(), "{kind}/{file}");
         }
+    }
+}
+
+/// The workspace builds and tests the code of these crates, so that their dependencies are compiled only once.
+#[test]
+fn examples_have_the_dependencies_with_which_they_are_tested() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let dependencies = |directory: String| {
+        let manifest = fs::read_to_string(repository.join(directory).join("Cargo.toml")).unwrap();
+        let manifest: toml::Table = manifest.parse().unwrap();
+        let all = &manifest["dependencies"];
+        let names: Vec<_> = all.as_table().unwrap().keys().cloned().collect();
+        (names, all["cluster-sdk"].get("features").cloned())
+    };
+    for name in ["etcd", "redis"] {
+        let tested = dependencies(format!("tests/plugins/{name}"));
+        assert_eq!(dependencies(format!("examples/strategy-{name}")), tested);
     }
 }
 

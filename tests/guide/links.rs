@@ -9,8 +9,15 @@ use std::{
 use super::{page, repository};
 
 /// Directories whose pages are checked.
-const DIRECTORIES: &[&str] =
-    &["", "docs", "plugins", "examples/sidecar-erlang", "examples/sidecar-elixir", "elixir"];
+const DIRECTORIES: &[&str] = &[
+    "",
+    "docs",
+    "plugins",
+    "examples/sidecar-erlang",
+    "examples/sidecar-elixir",
+    "examples/strategy-etcd",
+    "elixir",
+];
 
 /// Returns the text without code blocks.
 fn prose(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! The strategy of `cluster-host plugins new --registry` with a real Redis: the same outages as PostgreSQL.
+//! `examples/strategy-redis` with a real Redis: the same outages as PostgreSQL.
 
 use std::{fs, path::PathBuf};
 
@@ -38,7 +38,7 @@ impl Redis {
 
 impl Store for Redis {
     fn config(&self) -> String {
-        format!("strategy = \"newcomer\"\nconfig = {{ server = \"127.0.0.1:{}\" }}", self.port)
+        format!("strategy = \"redis\"\nconfig = {{ server = \"127.0.0.1:{}\" }}", self.port)
     }
 
     fn stop(&mut self) {

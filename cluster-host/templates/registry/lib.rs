@@ -1,108 +1,101 @@
-//! Strategy `newcomer`: the nodes meet in Redis.
+//! Strategy `newcomer`: the nodes meet in a store.
+//!
+//! To work without a server, this code uses a directory as its store. Replace the file operations
+//! with requests to your store.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{fs, io::ErrorKind, path::Path, path::PathBuf, time::Duration};
 
-use cluster_sdk::anyhow::Context as _;
-use cluster_sdk::tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use cluster_sdk::{Node, Registry, Result, serde_json, tokio::net::TcpStream};
+use cluster_sdk::{Node, Registry, Result, anyhow::Context as _, serde_json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 #[cfg(test)]
 mod tests;
 
-/// Writes an entry, unless a later start of the node has one. Arguments: key, entry, milliseconds.
-const ANNOUNCE: &str = "local is_valid, is_later = pcall(function() \
-        local old = cjson.decode(redis.call('GET', ARGV[1])) \
-        return not old.left and old.incarnation > cjson.decode(ARGV[2]).incarnation end) \
-    if not (is_valid and is_later) then redis.call('SET', ARGV[1], ARGV[2], 'PX', ARGV[3]) end \
-    return {}";
-/// Returns each key with a prefix, followed by at most 64 KiB of its value. Argument: prefix.
-const LIST: &str = "local reply = {} \
-    for _, key in ipairs(redis.call('KEYS', ARGV[1] .. '*')) do \
-        local value = redis.pcall('GETRANGE', key, 0, 65535) \
-        table.insert(reply, key) table.insert(reply, type(value) == 'string' and value or '') end \
-    return reply";
-/// Changes nothing, but fails if the server refuses writes. Argument: a key that does not exist.
-const PROBE: &str = "redis.call('SET', ARGV[1], '', 'XX') return {}";
-
-/// Nodes that meet in Redis. Each has a key that expires.
-#[derive(serde::Deserialize, schemars::JsonSchema)]
+/// Nodes that meet in a directory. Each has a file that expires.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// Address of the server, as HOST:PORT
-    server: String,
+    /// Directory that all nodes can write to
+    directory: PathBuf,
 }
 
+/// Content of a file. It expires `ttl` after the last write.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    node: Node,
+    ttl: Duration,
+}
+
+/// Connection to the store. After an error, the SDK drops it and connects again.
 struct NewcomerStrategy {
-    stream: BufReader<TcpStream>,
-    prefix: String,
+    /// Directory of this cluster.
+    directory: PathBuf,
 }
 
 impl Registry for NewcomerStrategy {
     const NAME: &'static str = "newcomer";
     type Config = Config;
 
+    /// Connects to the store, and writes nothing. Each cluster must have its own entries.
     async fn connect(config: &Config, cluster: &str) -> Result<Self> {
-        let stream = TcpStream::connect(&config.server).await.map(BufReader::new);
-        let stream = stream.with_context(|| format!("connecting to Redis at {}", config.server))?;
-        // `:` ends the name of the cluster, and other characters have a meaning in patterns.
-        let escape = |character: char| match character {
-            ':' | '*' | '?' | '[' | '\\' | '%' => format!("%{:X}", u32::from(character)),
-            _ => character.to_string(),
-        };
-        let cluster: String = cluster.chars().map(escape).collect();
-        let prefix = format!("nodes:{cluster}:");
-        Ok(Self { stream, prefix })
+        let store = &config.directory;
+        fs::read_dir(store).with_context(|| format!("opening {}", store.display()))?;
+        let directory = store.join(format!("cluster-{}", escape(cluster)));
+        Ok(Self { directory })
     }
 
+    /// Writes or renews the entry of a node, unless a later start of the node has one.
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
-        let key = format!("{}{}", self.prefix, node.name());
-        let (entry, ttl) = (serde_json::to_string(node)?, ttl.as_millis().to_string());
-        self.eval(ANNOUNCE, &[&key, &entry, &ttl]).await?;
-        Ok(())
+        let name = escape(node.name().as_str());
+        let path = self.directory.join(format!("{name}.json"));
+        if let Ok(Some(other)) = read(&path)
+            && other.incarnation() > node.incarnation()
+            && !other.has_left()
+        {
+            return Ok(());
+        }
+        let node = node.clone();
+        let entry = serde_json::to_vec(&Entry { node, ttl })?;
+        // A file is renamed in one step, so no other node reads a part of it.
+        let new = path.with_extension(format!("{}.new", std::process::id()));
+        fs::create_dir_all(&self.directory)
+            .and_then(|()| fs::write(&new, entry))
+            .and_then(|()| fs::rename(&new, &path))
+            .with_context(|| format!("writing {}", path.display()))
     }
 
+    /// Returns the entries that have not expired. Return an error if this fails, never an empty list.
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
-        let prefix = self.prefix.clone();
-        let mut nodes: Vec<Result<Node>> = Vec::new();
-        for [key, value] in self.eval(LIST, &[&prefix]).await?.as_chunks().0 {
-            let key = String::from_utf8_lossy(key);
-            nodes.push(serde_json::from_slice(value).with_context(|| format!("key {key:?}")));
-        }
-        if nodes.iter().flatten().all(Node::has_left) {
-            // Either no node runs, or no node can write.
-            self.eval(PROBE, &[&prefix]).await?;
+        let files = match fs::read_dir(&self.directory) {
+            // No node has announced itself yet.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            files => files.with_context(|| format!("reading {}", self.directory.display()))?,
+        };
+        let mut nodes = Vec::new();
+        for file in files {
+            let path = file?.path();
+            if path.extension() == Some("json".as_ref()) {
+                let node = read(&path).with_context(|| path.display().to_string());
+                nodes.extend(node.transpose());
+            }
         }
         Ok(nodes)
     }
+
+    // If your store can notify about changes, also implement `changed`.
 }
 
-impl NewcomerStrategy {
-    /// Runs a script that returns a list of strings.
-    async fn eval(&mut self, script: &str, arguments: &[&str]) -> Result<Vec<Vec<u8>>> {
-        let mut command = format!("*{}\r\n", arguments.len() + 3);
-        for word in ["EVAL", script, "0"].iter().chain(arguments) {
-            write!(command, "${}\r\n{word}\r\n", word.len())?;
-        }
-        self.stream.write_all(command.as_bytes()).await?;
-        let mut strings = Vec::new();
-        for _ in 0..self.read_length('*').await? {
-            let length = self.read_length('$').await?;
-            let mut string = vec![0; length + "\r\n".len()];
-            self.stream.read_exact(&mut string).await?;
-            string.truncate(length);
-            strings.push(string);
-        }
-        Ok(strings)
-    }
+/// Returns the node in a file, unless its entry has expired.
+fn read(path: &Path) -> Result<Option<Node>> {
+    let entry: Entry = serde_json::from_slice(&fs::read(path)?)?;
+    let age = path.metadata()?.modified()?.elapsed().unwrap_or_default();
+    Ok((age < entry.ttl).then_some(entry.node))
+}
 
-    /// Reads the length of a list (`*`) or of a string (`$`). Any other line is an error of Redis.
-    async fn read_length(&mut self, kind: char) -> Result<usize> {
-        let mut line = String::new();
-        self.stream.read_line(&mut line).await?;
-        let line = line.trim_end();
-        let length = line.strip_prefix(kind).and_then(|text| text.parse().ok());
-        length.with_context(|| format!("Redis replied {line:?}"))
-    }
+/// Returns a name without `/`, which would lead to another directory.
+fn escape(name: &str) -> String {
+    name.replace('%', "%25").replace('/', "%2F")
 }
 
 cluster_sdk::export_plugin!(registries: [NewcomerStrategy]);

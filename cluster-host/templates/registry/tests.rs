@@ -1,51 +1,45 @@
-use std::{
-    io::{BufRead as _, BufReader, Write as _},
-    net::TcpListener,
-    thread,
+use cluster_sdk::{
+    Report,
+    serde_json::json,
+    testing::{TestHost, TestOptions},
 };
-
-use cluster_sdk::{serde_json::json, testing::TestHost};
 
 use super::*;
 
-/// Starts a server that has a valid and an invalid entry, and accepts all others.
-fn redis() -> String {
-    let entry = serde_json::to_string(&Node::try_new("b@h").unwrap()).unwrap();
-    let strings = ["nodes:test:a@h", "no JSON", "nodes:test:b@h", &entry];
-    let strings = strings.map(|string| format!("${}\r\n{string}\r\n", string.len()));
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        let mut stream = listener.accept().unwrap().0;
-        for line in BufReader::new(stream.try_clone().unwrap()).lines() {
-            let reply = match line.unwrap().as_str() {
-                LIST => format!("*4\r\n{}", strings.concat()),
-                ANNOUNCE => "*0\r\n".to_owned(),
-                _ => continue,
-            };
-            stream.write_all(reply.as_bytes()).unwrap();
-        }
-    });
-    address
+#[test]
+fn two_nodes_find_each_other() {
+    let directory = std::env::temp_dir().join(format!("newcomer-{}", std::process::id()));
+    fs::create_dir_all(&directory).unwrap();
+    let start = |name: &str| {
+        let mut options = TestOptions::default();
+        options.local.name = Some(name.parse().unwrap());
+        let config = json!({ "directory": directory });
+        options.registry::<NewcomerStrategy>(config).unwrap()
+    };
+    let (a, b) = (start("a@h"), start("b@h"));
+    for (host, other) in [(&a, "b@h"), (&b, "a@h")] {
+        host.wait_for_report(|report| names(report).iter().any(|name| name == other))
+            .unwrap();
+    }
+    drop((a, b));
+    fs::remove_dir_all(directory).unwrap();
 }
 
 #[test]
-fn finds_the_valid_nodes_in_the_store() {
-    let host = TestHost::registry::<NewcomerStrategy>(json!({ "server": redis() })).unwrap();
-    assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
+fn reports_a_store_that_cannot_be_opened() {
+    let config = json!({ "directory": "/does/not/exist" });
+    let host = TestHost::registry::<NewcomerStrategy>(config).unwrap();
+    let status = host.wait_for_status(|status| status.reason.is_some());
+    let reason = status.unwrap().reason.unwrap();
+    assert!(reason.message().starts_with("opening"), "{reason}");
 }
 
-#[test]
-fn reports_a_server_that_cannot_be_reached() {
-    let host = TestHost::registry::<NewcomerStrategy>(json!({ "server": "127.0.0.1:1" })).unwrap();
-    let status = host
-        .wait_for_status(|status| status.reason.is_some())
-        .unwrap();
-    let reason = status.reason.unwrap();
-    assert!(
-        reason
-            .message()
-            .starts_with("connecting to Redis at 127.0.0.1:1"),
-        "{reason}"
-    );
+/// Returns the names of the nodes that a report adds or renews.
+fn names(report: &Report) -> Vec<String> {
+    let nodes = match report {
+        Report::Reset(view) => &view.nodes,
+        Report::Apply(changes) => &changes.upserts,
+    };
+    let nodes = nodes.iter().map(|record| record.to_node().unwrap());
+    nodes.map(|node| node.name().to_string()).collect()
 }

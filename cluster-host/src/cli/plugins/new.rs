@@ -19,7 +19,7 @@ const EXAMPLES: &str = "\
 Examples:
   cluster-host plugins new inventory            # ./strategy-inventory, which looks up the nodes repeatedly
   cluster-host plugins new feed --watch         # ./strategy-feed, which receives changes
-  cluster-host plugins new redis --registry     # ./strategy-redis, whose nodes meet in a store
+  cluster-host plugins new store --registry     # ./strategy-store, whose nodes meet in a store
   cluster-host plugins new tunnel --connector   # ./connector-tunnel, which makes connections
 
 Guide: docs/writing-a-strategy.md";
@@ -90,11 +90,11 @@ const WATCH: CrateTemplate = CrateTemplate {
 };
 const REGISTRY: CrateTemplate = CrateTemplate {
     word: "strategy",
-    what: "The nodes meet in Redis.",
+    what: "The nodes meet in a directory, which stands for your store.",
     code: include_str!("../../../templates/registry/lib.rs"),
     tests: include_str!("../../../templates/registry/tests.rs"),
-    cluster: include_str!("../../../templates/cluster.toml.strategy"),
-    config: Some("{ server = \"127.0.0.1:6379\" }"),
+    cluster: include_str!("../../../templates/cluster.toml.registry"),
+    config: Some("{ directory = \"/tmp\" }"),
 };
 const CONNECTOR: CrateTemplate = CrateTemplate {
     word: "connector",
