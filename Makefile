@@ -205,7 +205,7 @@ advisories: setup-deny ## Check dependencies for known vulnerabilities. Download
 	$(CARGO) deny check advisories
 
 .PHONY: dist
-dist: setup-dist ## Build the release packages in dist/: .tar.gz, .deb, bills of materials, checksums
+dist: setup-dist ## Build the release packages in dist/: .tar.gz, .deb, SBOMs, checksums
 	scripts/dist.sh
 
 .PHONY: dist-check

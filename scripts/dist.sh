@@ -79,18 +79,18 @@ for manifest in Cargo.toml strategy-ec2/Cargo.toml; do
         --no-build-deps
 done
 here=$(python3 -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
-# SOURCE NAME BINARY: installs a bill of materials, and checks it against the binary.
-bill() {
-    local bill="$stage/sbom/$2.cdx.json"
-    sed "s|path+$here/|path+file:///build/libcluster-rs/|g" "$1" >"$bill"
-    scripts/bill.py "$3" "$bill"
+# SOURCE NAME BINARY: installs an SBOM, and checks it against the binary.
+sbom() {
+    local sbom="$stage/sbom/$2.cdx.json"
+    sed "s|path+$here/|path+file:///build/libcluster-rs/|g" "$1" >"$sbom"
+    scripts/sbom.py "$3" "$sbom"
 }
-bill cluster-host/cluster-host_bin.cdx.json cluster-host "$stage/bin/cluster-host"
+sbom cluster-host/cluster-host_bin.cdx.json cluster-host "$stage/bin/cluster-host"
 for plugin in "${plugins[@]}"; do
     file=libstrategy_$plugin
-    bill "strategy-$plugin/strategy_${plugin}_cdylib-rlib.cdx.json" "$file" "$stage/plugins/$file.so"
+    sbom "strategy-$plugin/strategy_${plugin}_cdylib-rlib.cdx.json" "$file" "$stage/plugins/$file.so"
 done
-bill contrib/bundle/cluster-host-bundle_bin.cdx.json cluster-host-bundle "$built/cluster-host-bundle"
+sbom contrib/bundle/cluster-host-bundle_bin.cdx.json cluster-host-bundle "$built/cluster-host-bundle"
 find . -path ./target -prune -o -path ./dist -prune -o -name '*.cdx.json' -type f -exec rm {} +
 
 scripts/licences.py "$target" cluster-host "${plugins[@]/#/strategy-}" >"$stage/THIRD-PARTY-LICENCES.txt"

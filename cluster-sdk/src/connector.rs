@@ -26,7 +26,8 @@ use crate::{
 /// `list_nodes`.
 ///
 /// Operations run concurrently on one thread, so `Cell` and `RefCell` are sufficient for shared state. If an
-/// operation exceeds its deadline or panics, it fails. Report connections that open or close without a
+/// operation exceeds its deadline (`opts.deadline`, by default 5 s) or panics, its future is dropped, and it
+/// fails. Report connections that open or close without a
 /// request through the [`ConnectorContext`].
 ///
 /// ```
@@ -83,7 +84,7 @@ pub trait Connector: Sized + 'static {
     /// Starts the connector.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it.
+    /// An error ends this instance. The daemon restarts it with exponential backoff.
     fn start(config: Self::Config, ctx: ConnectorContext) -> impl Future<Output = Result<Self>>;
 
     /// Connects to a node. If the connection exists, the result is [`Outcome::Done`].
@@ -93,10 +94,11 @@ pub trait Connector: Sized + 'static {
     /// [`Outcome::Retained`] if the connection must stay: the daemon then does not repeat the request.
     fn disconnect(&self, node: &NodeName) -> impl Future<Output = Outcome>;
 
-    /// Returns all connections, or `None` if the connector does not know them.
+    /// Returns the names of all connected nodes, or `None` if the connector cannot list them.
     ///
     /// # Errors
-    /// Any error that prevents a complete list.
+    /// The connections cannot be read completely. Do not return a part of them: the daemon would treat the
+    /// others as closed.
     fn list(&self) -> impl Future<Output = Result<Option<Vec<NodeName>>>> {
         std::future::ready(Ok(None))
     }
@@ -139,9 +141,10 @@ pub trait Connector: Sized + 'static {
 pub enum Outcome {
     /// The operation succeeded.
     Done,
-    /// The operation failed. The daemon repeats it later.
+    /// The operation failed. The daemon retries it with exponential backoff.
     Unreachable(Reason),
-    /// The local node is not part of the cluster's network at the moment.
+    /// The local node cannot make connections at the moment, as when `Node.connect/1` of Elixir returns
+    /// `:ignored`.
     NotPartOfNetwork(Reason),
     /// Only for a disconnect: the connector does not close the connection. It stays until it ends on its own.
     Retained(Reason),
@@ -219,7 +222,7 @@ pub struct ConnectorContext {
 }
 
 impl Operation {
-    /// Returns the code and the record of the ABI.
+    /// Returns the arguments of `submit` in the ABI: the code, and the node as [`Node::encode`] writes it.
     #[must_use]
     pub fn encode(&self) -> (OperationCode, Vec<u8>) {
         let mut record = Vec::new();
@@ -384,7 +387,7 @@ impl ConnectorContext {
         self.context.count(counter, add);
     }
 
-    /// Returns the reason for the stop, for [`Connector::stop`].
+    /// Returns the reason for the stop, for [`Connector::stop`]. Before the stop, returns `None`.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.context.shared().stop.borrow().map(|stop| stop.reason)

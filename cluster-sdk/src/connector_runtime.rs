@@ -24,8 +24,8 @@ pub(crate) enum ConnectorRequest {
     Cancel { op: u64 },
 }
 
-/// Current operations by number.
-type UnderWay = Rc<RefCell<HashMap<u64, AbortHandle>>>;
+/// Operations in flight, by their IDs.
+type InFlight = Rc<RefCell<HashMap<u64, AbortHandle>>>;
 
 /// Runs a connector until it is stopped.
 pub(crate) async fn serve<C: Connector>(
@@ -45,7 +45,7 @@ pub(crate) async fn serve<C: Connector>(
         return ended;
     };
 
-    let under_way = UnderWay::default();
+    let in_flight = InFlight::default();
     let stop = loop {
         tokio::select! {
             biased;
@@ -53,17 +53,17 @@ pub(crate) async fn serve<C: Connector>(
             Some(request) = requests.recv() => match request {
                 ConnectorRequest::Submit { op, operation, allowed, deadline } => {
                     let work = Submitted { op, operation, allowed, deadline };
-                    begin(&connector, &ctx, &under_way, work);
+                    begin(&connector, &ctx, &in_flight, work);
                 }
                 ConnectorRequest::Cancel { op } => {
-                    if let Some(task) = under_way.borrow_mut().remove(&op) {
+                    if let Some(task) = in_flight.borrow_mut().remove(&op) {
                         task.abort();
                     }
                 }
             },
         }
     };
-    for task in under_way.borrow().values() {
+    for task in in_flight.borrow().values() {
         task.abort();
     }
     let stopped = timeout_at(stop.deadline, connector.stop()).await;
@@ -77,19 +77,19 @@ struct Submitted {
     deadline: Instant,
 }
 
-fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, under_way: &UnderWay, work: Submitted) {
-    if under_way.borrow().contains_key(&work.op) {
+fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, in_flight: &InFlight, work: Submitted) {
+    if in_flight.borrow().contains_key(&work.op) {
         return; // Duplicate request: the first one sends the result.
     }
     let (op, connector, ctx) = (work.op, Rc::clone(connector), ctx.clone());
-    let ended = Rc::clone(under_way);
+    let ended = Rc::clone(in_flight);
     let task = spawn_local(async move {
         let (outcome, reason) = operate(&*connector, &ctx, &work).await;
         // Remove it before sending the result, because the daemon may then use the number again.
         ended.borrow_mut().remove(&op);
         ctx.host().completed(op, outcome, reason.as_ref());
     });
-    under_way.borrow_mut().insert(op, task.abort_handle());
+    in_flight.borrow_mut().insert(op, task.abort_handle());
 }
 
 async fn operate<C: Connector>(

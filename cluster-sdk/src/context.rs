@@ -154,7 +154,8 @@ impl Context {
     /// topology as degraded.
     ///
     /// # Errors
-    /// [`ReportError`]. The earlier reports stay valid, and the daemon shows the reason at the topology.
+    /// [`ReportError`] if the view exceeds a limit or has an invalid node, or the instance is stopping. The
+    /// earlier reports stay valid, and the daemon shows the reason at the topology.
     pub fn report(&self, view: View) -> Result<(), ReportError> {
         self.shared.host.report(&Report::Reset(view))
     }
@@ -185,7 +186,7 @@ impl Context {
         self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }
 
-    /// Reports that the source denies access. The reported nodes stay members.
+    /// Reports that the source denies access, as with the HTTP status 401 or 403. The reported nodes stay members.
     pub fn denied(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
     }
@@ -239,7 +240,9 @@ impl Context {
         }
     }
 
-    /// Adds to a counter that is shown at the topology. The call is cheap enough for each received datagram.
+    /// Adds to a monotonic counter, which starts at 0 with each instance. Use a name in snake case. The daemon
+    /// receives the counters at most once a second, and exports them as `cluster_plugin_counts_total`. The call
+    /// is cheap enough for each received datagram.
     pub fn count(&self, counter: &'static str, add: u64) {
         let mut status = self.shared.status();
         if let Some(count) = status.counters.get_mut(counter) {
@@ -254,8 +257,8 @@ impl Context {
         }
     }
 
-    /// Waits until the instance is stopped. If this method was called, `run` may continue until the deadline
-    /// of the stop. Otherwise, its future is dropped immediately.
+    /// Waits until the instance is stopped. If this method was called, `run` has a grace period of 2 s to
+    /// finish. Otherwise, its future is dropped immediately.
     pub fn stopping(&self) -> impl Future<Output = StopReason> + Send + use<> {
         self.shared.awaits_stop.store(true, Ordering::SeqCst);
         let mut stop = self.shared.stop.subscribe();

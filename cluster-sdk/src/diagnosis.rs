@@ -133,7 +133,7 @@ impl Check {
 }
 
 impl CheckResult {
-    /// Returns the name of the result in JSON and tables.
+    /// Returns the name of the result in JSON and tables: `skipped`, `pass`, `warn` or `fail`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -55,7 +55,9 @@ pub struct Environment<'a> {
 }
 
 impl Environment<'_> {
-    /// Returns the variables of the new process.
+    /// Returns the variables of the new process: `env`, those in `pass_env`, and `PATH`, `HOME`, `LANG`, `LC_*`,
+    /// `TZ`, `TMPDIR` and the variables for proxies and CA certificates. Variables of the daemon that begin with
+    /// `LD_` are left out, because they make the dynamic loader run other code.
     #[must_use]
     pub fn variables(&self) -> BTreeMap<OsString, OsString> {
         self.of(std::env::vars_os())
@@ -80,7 +82,8 @@ impl Environment<'_> {
         errors
     }
 
-    /// Replaces the values of `env` in a text by `***`: a command may print them in its errors.
+    /// Replaces the values of `env` in a text by `***`: a command may print them in its errors. Values of
+    /// less than 4 bytes stay, because they occur in any text.
     #[must_use]
     pub fn hide(&self, text: &str) -> String {
         let long = self.env.values().filter(|value| value.len() >= HIDDEN_BYTES_MIN);

@@ -1,6 +1,6 @@
 //! HTTP client for JSON APIs (feature `http`).
 //!
-//! The client is [`reqwest`](https://docs.rs/reqwest) with what most discovery APIs need: retries with growing delays
+//! The client is [`reqwest`](https://docs.rs/reqwest) with what most discovery APIs need: retries with exponential backoff
 //! and `Retry-After`, pages, size limits, `ETag`, secrets in headers, client certificates, and errors with a suggested
 //! fix.
 //!

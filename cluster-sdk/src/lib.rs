@@ -42,7 +42,7 @@
 //! `cluster-host`. If your crate depends on `serde` and `schemars`, the two `crate = …` lines are not
 //! necessary.
 //!
-//! `cluster-host plugins new NAME` creates such a crate with tests, for each of the three traits.
+//! `cluster-host plugins new NAME` creates such a crate with tests, for each of these traits.
 //! `docs/writing-a-strategy.md` is the guide. `cluster-host discover NAME` runs a single strategy.
 //!
 //! - Return an error if a lookup fails, **never an empty view**: a complete view without nodes removes all

@@ -90,13 +90,13 @@ pub enum CommandFailure {
     /// The command did not end in time.
     #[error("did not end within {0:?} and was killed")]
     TimedOut(Duration),
-    /// The command printed too much.
+    /// The standard output has more than this number of bytes.
     #[error("printed more than {0} bytes and was killed")]
     TooMuchOutput(usize),
     /// A background process keeps the output open, so the output may be incomplete.
     #[error("started a background process that keeps its output open")]
     OutputHeldOpen,
-    /// The command returned an error.
+    /// The exit status is not 0, or a signal ended the command.
     #[error("failed with {status}{}", failure_output(output))]
     Failed {
         /// How the command ended.
@@ -177,7 +177,7 @@ impl<'a> Command<'a> {
         self
     }
 
-    /// Limits the time. Default: no limit.
+    /// Sets the time after which the process group is killed. Default: no limit.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
@@ -192,7 +192,7 @@ impl<'a> Command<'a> {
         self.execute(Purpose::Effect).await.map(drop)
     }
 
-    /// Runs the command, returns its output, and kills all processes that it started. An incomplete output is an error.
+    /// Runs the command, returns its standard output of at most `bytes_max` bytes, and kills all processes that it started. An incomplete output is an error.
     ///
     /// # Errors
     /// [`CommandError`] if the command fails or is killed.

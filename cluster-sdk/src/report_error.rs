@@ -9,16 +9,17 @@ pub enum ReportError {
     /// The report has more nodes than `members_max` of the topology allows.
     #[error("report has more nodes than members_max allows")]
     TooMany,
-    /// The report has too many bytes.
+    /// The encoded nodes have more than 1 GiB, or the name of the part has more than 1 KiB.
     #[error("report has too many bytes")]
     TooLarge,
-    /// The report contains an invalid record.
+    /// A node cannot be decoded, for example because it has more than 16 KiB, or more than
+    /// [`NODE_ENTRIES_MAX`](crate::NODE_ENTRIES_MAX) addresses and attributes.
     #[error("report contains an invalid record")]
     Malformed,
     /// The instance is stopping, or has ended.
     #[error("topology is stopping")]
     Stopping,
-    /// The daemon failed to process the report.
+    /// The daemon panicked, or returned a code that this version of the SDK does not have.
     #[error("cluster-host failed to process the report")]
     HostFailed,
 }

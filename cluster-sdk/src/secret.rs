@@ -11,7 +11,7 @@ use std::{
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Maximum size of a secret.
+/// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 
 /// Secret in a config: `"inline"`, `{ file = "/run/secrets/key" }` or `{ env = "KEY" }`.
@@ -109,7 +109,7 @@ impl Secret {
         Ok(value)
     }
 
-    /// Returns the source of the secret, for messages.
+    /// Returns a description of the source without the value, such as the path of the file, for messages.
     #[must_use]
     pub fn source(&self) -> String {
         match &self.0 {

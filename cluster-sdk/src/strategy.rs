@@ -58,7 +58,7 @@ pub trait Strategy: Sized + 'static {
     /// Use [`tokio::task::spawn_blocking`] for blocking work.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it with growing delays, and the reported nodes stay
+    /// An error ends this instance. The daemon restarts it with exponential backoff, and the reported nodes stay
     /// members.
     fn run(config: Self::Config, ctx: Context) -> impl Future<Output = Result<()>>;
 

@@ -75,9 +75,9 @@ use crate::{
     },
 };
 
-/// Maximum duration of a wait.
+/// Timeout of each method that waits, in real time. It is long enough for a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(20);
-/// Maximum duration of a wait by a fake clock.
+/// Timeout of each method that waits, in the time of a fake clock.
 #[cfg(feature = "fake-clock")]
 pub const FAKE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Deadline for the end of an instance.
@@ -184,7 +184,7 @@ impl TestHost {
         self.wait("report", |events| events.reports.pop_front())
     }
 
-    /// Waits for the next complete list of nodes, and skips reports of changes.
+    /// Waits for the next [`View`], which may be partial. Skips reports of changes.
     ///
     /// # Errors
     /// [`WaitError`] if there is none in time.
@@ -199,7 +199,7 @@ impl TestHost {
         })
     }
 
-    /// Waits for a report with a condition, and skips the others.
+    /// Waits for a report that matches a predicate, and skips the others.
     ///
     /// # Errors
     /// [`WaitError`] if there is none in time.
@@ -226,13 +226,13 @@ impl TestHost {
         self.recorder.look(|events| events.statuses.last().cloned())
     }
 
-    /// Returns all statuses.
+    /// Returns all statuses, oldest first. A change of the counters also is a new status.
     #[must_use]
     pub fn statuses(&self) -> Vec<InstanceStatus> {
         self.recorder.look(|events| events.statuses.clone())
     }
 
-    /// Waits until the last status has a condition.
+    /// Waits until the last status matches a predicate.
     ///
     /// # Errors
     /// [`WaitError`] if this does not happen in time.
@@ -261,10 +261,10 @@ impl TestHost {
         })
     }
 
-    /// Starts an operation of a connector, and returns its number.
+    /// Starts an operation of a connector with the deadline `within`, and returns its ID.
     ///
     /// # Errors
-    /// [`NotRunning`].
+    /// [`NotRunning`] if the instance has ended, or is not a connector.
     pub fn submit(&self, operation: &Operation, within: Duration) -> Result<u64, NotRunning> {
         let op = self.next_op.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.running.submit(op, operation, within)?;
@@ -303,7 +303,7 @@ impl TestHost {
         self.wait("change of a connection", |events| events.connection_changes.pop_front())
     }
 
-    /// Waits until the list of open connections has a condition.
+    /// Waits until the list of open connections matches a predicate.
     ///
     /// # Errors
     /// [`WaitError`] if this does not happen in time.
@@ -338,7 +338,7 @@ impl TestHost {
         self.running.update(local);
     }
 
-    /// Requests the end of the instance, without waiting.
+    /// Requests the end of the instance, without waiting. `within` is its grace period.
     pub fn request_stop(&self, reason: StopReason, within: Duration) {
         self.running.stop(reason, within);
     }
@@ -360,7 +360,7 @@ impl TestHost {
         self.wait("end of the instance", |events| events.exit.clone())
     }
 
-    /// Returns the end of the instance, if it has ended.
+    /// Returns why the instance has ended, or `None` if it still runs.
     #[must_use]
     pub fn has_exited(&self) -> Option<Exit> {
         self.recorder.look(|events| events.exit.clone())

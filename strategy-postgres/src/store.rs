@@ -196,7 +196,7 @@ impl Registry for Postgres {
             result => result.map_err(|err| error::reason(&reading, &err))?,
         };
         self.listed_at = Instant::now();
-        let (is_surprised, has_overdue) =
+        let (expects_notification, has_overdue) =
             self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
         // The renewal of an overdue entry would not count as a change.
         self.partial_lists = match self.partial_lists.checked_sub(1) {
@@ -211,7 +211,7 @@ impl Registry for Postgres {
                 return Err(reason.with_help(error::READ_ONLY_HELP).into());
             }
         }
-        if is_surprised && self.is_notified && changes == self.changes {
+        if expects_notification && self.is_notified && changes == self.changes {
             tracing::info!("notifications of PostgreSQL do not arrive: the table is read every second");
             self.is_notified = false;
         }
@@ -236,7 +236,7 @@ impl Postgres {
     fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {
         let now = self.listed_at;
         let mut previous = if is_complete { mem::take(&mut self.entries) } else { BTreeMap::new() };
-        let (mut is_surprised, mut has_overdue) = (false, false);
+        let (mut expects_notification, mut has_overdue) = (false, false);
         for row in rows {
             let Some(name) = row.try_get::<_, Option<&str>>("name")? else { continue };
             let known = previous.remove(name).or_else(|| self.entries.remove(name));
@@ -249,12 +249,13 @@ impl Postgres {
             }
             let node = decode(row, name, state).map_err(|err| Reason::new(format!("row {name:?}: {err:#}")));
             let read_at = known.filter(|known| known.node == node).map(|known| known.read_at);
-            is_surprised |= read_at.is_none() && row.try_get::<_, Option<bool>>("is_settled")? == Some(true);
+            expects_notification |=
+                read_at.is_none() && row.try_get::<_, Option<bool>>("is_settled")? == Some(true);
             let ends_at = (!is_living).then(|| now + left);
             self.entries.insert(name.to_owned(), Entry { node, read_at: read_at.unwrap_or(now), ends_at });
         }
         self.entries.retain(|_, entry| entry.ends_at.is_none_or(|end| now < end));
-        Ok((is_surprised, has_overdue))
+        Ok((expects_notification, has_overdue))
     }
 
     fn living(&self) -> usize {

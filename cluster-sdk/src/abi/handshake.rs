@@ -29,7 +29,7 @@ pub const INTERFACE_C: u32 = 2;
 /// Flag: panics unwind and can be caught. Without it, a panic ends the process.
 pub const FLAG_PANIC_UNWIND: u32 = 1;
 
-/// Size of a [`Handshake`] in all versions.
+/// Size of a [`Handshake`] in bytes, in all versions.
 pub const HANDSHAKE_BYTES: usize = 840;
 
 /// Description of a plugin in its file.
@@ -108,14 +108,14 @@ pub struct Handshake {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExportKind {
-    /// Strategy: a `Strategy` or a `Discover`.
+    /// Strategy: a `Strategy`, a `Discover` or a `Registry`.
     Strategy,
     /// Connector.
     Connector,
 }
 
 impl ExportKind {
-    /// Returns the name of the kind.
+    /// Returns `strategy` or `connector`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

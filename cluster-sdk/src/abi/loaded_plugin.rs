@@ -73,7 +73,7 @@ pub struct Export {
     /// Description, from the doc comment of its config.
     #[serde(default)]
     pub description: String,
-    /// JSON schema of its config.
+    /// [JSON Schema](https://json-schema.org/draft/2020-12) of its config.
     #[serde(default)]
     pub schema: Value,
     /// Whether the connections of a connector stay open after it ends.
@@ -108,7 +108,7 @@ pub struct InstanceArgs {
     pub topology: String,
     /// Local node.
     pub local: LocalNode,
-    /// Least important level of log lines that are forwarded.
+    /// Most verbose level of the log lines that are forwarded.
     pub log_level: LevelFilter,
     /// Runs only a diagnosis, if [`Export::diagnoses`] is set. The instance does not connect or report. It ends with
     /// [`ExitKind::Finished`](crate::host::ExitKind::Finished), and its reason is a JSON list of

@@ -87,7 +87,7 @@ impl RunningInstance {
         unsafe { self.table.update()(self.instance, Bytes::new(&local)) }
     }
 
-    /// Requests the end of the instance. `exited` follows. Only the first request has an effect.
+    /// Requests the end of the instance. `exited` follows. `within` is the grace period. Only the first request has an effect.
     pub fn stop(&self, reason: StopReason, within: Duration) {
         let reason = match reason {
             StopReason::Leave => StopCode::LEAVE,
@@ -98,7 +98,7 @@ impl RunningInstance {
     }
 
     /// Starts an operation of a connector. `completed` follows within this time, unless the operation is
-    /// cancelled. The number must not belong to another current operation.
+    /// cancelled. `op` is its ID, and must differ from those of the operations in flight.
     ///
     /// # Errors
     /// [`NotRunning`]. `completed` does not follow.

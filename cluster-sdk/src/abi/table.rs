@@ -20,13 +20,13 @@ use abi_stable::StableAbi;
 use serde::{Deserialize, Serialize};
 use tracing::Level;
 
-/// Maximum size of one chunk of records. A chunk contains only complete records.
+/// Maximum size of one chunk of records in bytes. A chunk contains only complete records.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
-/// Maximum size of the JSON of [`HostTable::local`]. A larger one is ignored.
+/// Maximum size of the JSON of [`HostTable::local`] in bytes. A larger one is ignored.
 pub const LOCAL_BYTES_MAX: usize = 16 * 1024;
 /// Maximum size of the answer of `describe`, `validate` and `start`. The rest is cut off.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Time to live that never ends.
+/// Value of `ttl_ms` in [`HostTable::report_begin`] for nodes that never expire.
 pub const TTL_NONE: u64 = u64::MAX;
 
 /// Bytes that are borrowed during a call.
@@ -248,7 +248,7 @@ pub struct HostTable {
     pub heartbeat: unsafe extern "C" fn(ctx: HostCtx),
     /// Logs a line in UTF-8.
     pub log: unsafe extern "C" fn(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes),
-    /// Begins a report. An earlier report without a commit is discarded.
+    /// Begins a report. `ttl_ms` is the time to live of its nodes, or [`TTL_NONE`]. An earlier report without a commit is discarded.
     pub report_begin: unsafe extern "C" fn(
         ctx: HostCtx,
         kind: ReportCode,
@@ -259,9 +259,9 @@ pub struct HostTable {
     pub report_chunk: unsafe extern "C" fn(ctx: HostCtx, section: SectionCode, records: Bytes) -> Code,
     /// Ends the report. The host accepts or rejects it now.
     pub report_commit: unsafe extern "C" fn(ctx: HostCtx) -> Code,
-    /// Reports the status. The counters are a JSON object of numbers.
+    /// Reports the status. The counters are a JSON object of totals, such as `{"rounds": 3}`.
     pub status: unsafe extern "C" fn(ctx: HostCtx, health: HealthCode, reason: RawReason, counters: Bytes),
-    /// Reports the result of an operation.
+    /// Reports the result of the operation with the ID `op` of [`PluginTable::submit`].
     pub completed: unsafe extern "C" fn(ctx: HostCtx, op: u64, outcome: OutcomeCode, reason: RawReason),
     /// Reports a connection that was opened or closed without a request. Earlier generations are ignored.
     pub connection:
@@ -301,10 +301,10 @@ pub struct PluginTable {
     pub start: unsafe extern "C" fn(args: *const StartArgs, out: *mut Instance, sink: Sink) -> Code,
     /// Reports a change of the local node, as JSON with the format of `local` in the context.
     pub update: unsafe extern "C" fn(instance: Instance, local: Bytes),
-    /// Requests the end of the instance. `exited` follows.
+    /// Requests the end of the instance. `exited` follows within `deadline_ms` from now.
     pub stop: unsafe extern "C" fn(instance: Instance, reason: StopCode, deadline_ms: u64),
-    /// Starts an operation of a connector. The record names the node. `completed` follows within the
-    /// deadline, unless the operation is cancelled.
+    /// Starts an operation of a connector. `op` is its ID, and the record is the encoded node. `completed`
+    /// follows within `deadline_ms` from now, unless the operation is cancelled.
     pub submit: unsafe extern "C" fn(
         instance: Instance,
         op: u64,

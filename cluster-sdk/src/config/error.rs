@@ -23,9 +23,9 @@ use serde::{Deserialize, Serialize};
 pub struct ConfigError {
     /// Path of the key: `hosts[1]`, `tls.ca`. Empty for the whole config.
     pub path: String,
-    /// Description of the error.
+    /// Problem with the value, as a phrase that follows the path: `must be between 5 and 1000`.
     pub message: String,
-    /// Suggested fix.
+    /// Suggested fix, in the imperative.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }
@@ -43,7 +43,7 @@ impl ConfigError {
         Self { help: Some(help.into()), ..self }
     }
 
-    /// Adds the path of the table that contains this config.
+    /// Prefixes the path with that of the enclosing table: `ca` within `tls` becomes `tls.ca`.
     #[must_use]
     pub fn within(mut self, parent: &str) -> Self {
         let dot =

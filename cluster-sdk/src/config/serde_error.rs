@@ -17,9 +17,9 @@ pub(super) struct SerdeError {
 
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// A key is missing at `place`. The others exist.
+    /// The last step of `place` is an unknown key. `possible` are the keys that its table allows.
     UnknownKey { possible: Vec<String> },
-    /// The table at `place` has an unknown key.
+    /// The table at `place` lacks this required key.
     MissingKey(String),
     /// The value is not one of these words.
     UnknownVariant { found: String, possible: Vec<String> },

@@ -67,7 +67,7 @@ pub trait HostCallbacks: Send + Sync {
     fn report(&self, report: Report) -> Result<(), ReportError>;
     /// Handles a change of the status.
     fn status(&self, status: InstanceStatus);
-    /// Handles the result of an operation.
+    /// Handles the result of an operation. The ID is that of [`submit`](super::RunningInstance::submit).
     fn completed(&self, op: u64, outcome: OperationOutcome) {
         drop((op, outcome));
     }

@@ -170,11 +170,11 @@ pub enum Call<'a> {
 pub trait RawHostCalls: Send + Sync {
     /// Handles a call. Returns [`Code::OK`] for calls without a result.
     fn call(&self, call: Call<'_>) -> Code;
-    /// Registers an operation whose result is expected.
+    /// Registers the ID of an operation in flight. Results for other IDs are ignored.
     fn expect(&self, op: u64) {
         let _: u64 = op;
     }
-    /// Removes an operation, and returns whether its result was expected.
+    /// Removes the ID of an operation, and returns whether it was in flight.
     fn forget(&self, op: u64) -> bool {
         let _: u64 = op;
         true

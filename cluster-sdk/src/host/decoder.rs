@@ -65,7 +65,7 @@ pub struct CallDecoder {
     status: Mutex<(InstanceStatus, Conflicts)>,
     connections: Mutex<Option<(u64, Vec<u8>)>>,
     generation: AtomicU64,
-    under_way: Mutex<HashSet<u64>>,
+    in_flight: Mutex<HashSet<u64>>,
     exited: AtomicBool,
 }
 
@@ -94,7 +94,7 @@ impl CallDecoder {
             status: Mutex::new((status, Conflicts::default())),
             connections: Mutex::new(None),
             generation: AtomicU64::new(0),
-            under_way: Mutex::default(),
+            in_flight: Mutex::default(),
             exited: AtomicBool::new(false),
         }
     }
@@ -327,11 +327,11 @@ impl RawHostCalls for CallDecoder {
     }
 
     fn expect(&self, op: u64) {
-        lock(&self.under_way).insert(op);
+        lock(&self.in_flight).insert(op);
     }
 
     fn forget(&self, op: u64) -> bool {
-        lock(&self.under_way).remove(&op)
+        lock(&self.in_flight).remove(&op)
     }
 
     fn has_exited(&self) -> bool {

@@ -12,7 +12,7 @@ pub struct InstanceStatus {
     pub health: Health,
     /// Reason for the health, with a suggested fix.
     pub reason: Option<Reason>,
-    /// Counters by name.
+    /// Totals since the start of the instance, by name: see [`Context::count`](crate::Context::count).
     pub counters: BTreeMap<String, u64>,
 }
 
@@ -23,7 +23,7 @@ pub enum OperationOutcome {
     Done,
     /// The operation failed.
     Unreachable(Reason),
-    /// The local node is not part of a network.
+    /// The local node cannot make connections at the moment.
     NotPartOfNetwork(Reason),
     /// The connector does not support this operation.
     Unsupported,
@@ -66,7 +66,7 @@ pub struct Exit {
 /// Kind of an [`Exit`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ExitKind {
-    /// The instance finished its work.
+    /// `run` returned `Ok`, or a diagnosis is complete.
     Finished,
     /// The instance returned an error.
     Failed,

@@ -56,11 +56,11 @@ pub enum HttpErrorKind {
     Timeout,
     /// The connection ended before the response was complete, or the response is not HTTP.
     Interrupted,
-    /// The server returned an error.
+    /// The status is not between 200 and 299.
     Status(StatusCode),
     /// The server redirects to another server.
     Redirect(StatusCode),
-    /// The response is not what was expected.
+    /// The response is too large, redirects too often, or its body cannot be parsed.
     Response,
     /// The server sent a `Retry-After` that has not passed yet. Nothing was sent.
     Paused,
@@ -113,13 +113,14 @@ impl HttpError {
         matches!(self.status(), Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
     }
 
-    /// Whether the same request may succeed later.
+    /// Whether the same request may succeed later: after a network error, a timeout, or the status 408, 425,
+    /// 429, 500, 502, 503 or 504.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         self.kind().is_temporary()
     }
 
-    /// Returns how long the server accepts no requests. Until then, further requests fail without being sent.
+    /// Returns the delay in `Retry-After` (RFC 9110, section 10.2.3). Until then, further requests fail without being sent.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after

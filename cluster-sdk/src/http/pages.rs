@@ -38,7 +38,7 @@ pub const PAGES_MAX: usize = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Pagination {
-    /// A header `link: <…>; rel="next"`, as GitHub sends it.
+    /// A header `link: <…>; rel="next"` (RFC 8288), as GitHub sends it.
     Link,
     /// A URL in the body, at a JSON pointer such as `/links/next`.
     Url(String),

@@ -96,7 +96,8 @@ impl Request {
         self
     }
 
-    /// Allows retries of a POST request, because sending it twice does no harm.
+    /// Marks a POST request as idempotent (RFC 9110, section 9.2.2). It is then retried, and may reuse an open
+    /// connection.
     pub fn repeatable(mut self) -> Self {
         self.parts.is_repeatable = true;
         self
@@ -160,7 +161,7 @@ impl Request {
         Pages::new(self.transport, self.parts, pagination)
     }
 
-    /// Requests all pages and returns the items of their lists, at a JSON pointer such as `/servers`. The pointer `""`
+    /// Requests all pages and returns the items of their lists, at a JSON pointer (RFC 6901) such as `/servers`. The pointer `""`
     /// means that a page is a list.
     ///
     /// # Errors

@@ -39,7 +39,7 @@ pub enum UrlError {
 }
 
 impl Url {
-    /// Resolves a reference that was found at this URL: an absolute URL, `/path`, `?query` or `path`.
+    /// Resolves a reference that was found at this URL (RFC 3986, section 5): an absolute URL, `/path`, `?query` or `path`.
     ///
     /// # Errors
     /// [`UrlError`] if the result is not a valid URL.
@@ -76,7 +76,7 @@ impl Url {
         Ok(Self { url, has_secret_path: false })
     }
 
-    /// Whether both URLs have the same scheme, host and port. Headers for one may be sent to the other.
+    /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. Headers for one may be sent to the other.
     ///
     /// # Examples
     ///

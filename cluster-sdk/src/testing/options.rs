@@ -51,11 +51,12 @@ use crate::{
 pub struct TestOptions {
     /// Name of the topology.
     pub topology: String,
-    /// Local node.
+    /// Local node, as [`Context::local`](crate::Context::local) returns it. A registry announces it.
     pub local: LocalNode,
-    /// Least important level of log lines.
+    /// Most verbose level of the recorded log lines.
     pub log_level: LevelFilter,
-    /// Maximum number of nodes in a report.
+    /// Maximum number of nodes in a report. A larger one fails with
+    /// [`ReportError::TooMany`](crate::ReportError::TooMany).
     pub members_max: usize,
     /// Whether to use a fake clock: see [`TestOptions::with_fake_clock`].
     #[cfg(feature = "fake-clock")]

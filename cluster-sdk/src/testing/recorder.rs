@@ -18,7 +18,7 @@ use crate::{
 /// Maximum number of log lines in an error.
 const LINES_SHOWN_MAX: usize = 20;
 
-/// Log line.
+/// Event that the instance has logged with `tracing`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogLine {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that a bill of materials lists all crates of a binary: bill.py BINARY BILL.
+"""Checks that a CycloneDX SBOM lists all crates of a binary: sbom.py BINARY SBOM.
 
 cargo-auditable has added the list of crates to the binary."""
 
@@ -19,15 +19,15 @@ def linked(binary):
 
 
 def main():
-    binary, bill = sys.argv[1:]
-    with open(bill, encoding="utf-8") as file:
+    binary, sbom = sys.argv[1:]
+    with open(sbom, encoding="utf-8") as file:
         named = json.load(file)
     components = named["components"] + [named["metadata"]["component"]]
-    # The bill has the file name of a library, in which "_" replaces each "-" of the crate name.
+    # The SBOM has the file name of a library, in which "_" replaces each "-" of the crate name.
     known = {(component["name"].replace("_", "-"), component["version"]) for component in components}
     missing = {(name, version) for name, version in linked(binary) if (name.replace("_", "-"), version) not in known}
     if missing:
-        sys.exit(f"{bill} does not list these crates of {binary}: {sorted(missing)}")
+        sys.exit(f"{sbom} does not list these crates of {binary}: {sorted(missing)}")
 
 
 main()
