@@ -5,16 +5,16 @@
 //! daemon → LoadedPlugin, RunningInstance → PluginTable → PluginFunctions → strategy
 //! ```
 //!
-//! Only borrowed bytes, integers and tables of `extern "C"` functions cross the boundary. Reports are flat records (see
-//! [`cluster_core::Node`]) in chunks. All other structured data is JSON.
+//! Only borrowed bytes, integers and tables of `extern "C"` functions cross the boundary. Reports are flat
+//! records (see [`cluster_core::Node`]) in chunks. All other structured data is JSON.
 //!
-//! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the handshake
-//! never change within a major version. A new [`handshake::ABI_MINOR`] may add functions at the end of a table, codes,
-//! attributes and JSON keys. A plugin and a host with different minor versions work together: see [`layout`].
-//! `tests/golden/abi-v1.txt` contains the complete ABI.
+//! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the
+//! handshake never change within a major version. A new [`handshake::ABI_MINOR`] may add functions at the end
+//! of a table, codes, attributes and JSON keys. A plugin and a host with different minor versions work
+//! together: see [`layout`]. `tests/golden/abi-v1.txt` contains the complete ABI.
 //!
-//! **Lifetimes.** The host context that `start` receives is valid until `destroy` returns OK. If the thread of an
-//! instance does not end, `destroy` returns BUSY, and the host leaks the context.
+//! **Lifetimes.** The host context that `start` receives is valid until `destroy` returns OK. If the thread
+//! of an instance does not end, `destroy` returns BUSY, and the host leaks the context.
 
 mod c_table;
 mod entry;

@@ -15,7 +15,8 @@
 //!     hosts: Vec<String>,
 //! }
 //!
-//! let errors = config::parse::<Config>(serde_json::json!({ "prot": 45892, "hosts": ["a", 5] })).unwrap_err();
+//! let errors =
+//!     config::parse::<Config>(serde_json::json!({ "prot": 45892, "hosts": ["a", 5] })).unwrap_err();
 //! let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
 //! assert_eq!(errors, [
 //!     "hosts[1]: expected a string, found 5",
@@ -64,7 +65,8 @@ const TRIES_MAX: usize = 16 * ERRORS_MAX;
 ///
 /// let weights = config::parse::<BTreeMap<String, u8>>(serde_json::json!({ "a": 1, "b": 2 }));
 /// assert_eq!(weights.map(|weights| weights["b"]), Ok(2));
-/// let errors = config::parse::<BTreeMap<String, u8>>(serde_json::json!({ "a": 256, "b": "2" })).unwrap_err();
+/// let errors =
+///     config::parse::<BTreeMap<String, u8>>(serde_json::json!({ "a": 256, "b": "2" })).unwrap_err();
 /// assert_eq!(errors.iter().map(|error| error.path.as_str()).collect::<Vec<_>>(), ["a", "b"]);
 /// ```
 ///
@@ -77,8 +79,8 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<Co
     }
 }
 
-/// Parses a config like [`parse`], but returns its valid parts together with the errors. Invalid parts have their
-/// defaults, or are missing. Returns `None` if nothing is usable.
+/// Parses a config like [`parse`], but returns its valid parts together with the errors. Invalid parts have
+/// their defaults, or are missing. Returns `None` if nothing is usable.
 ///
 /// # Examples
 ///

@@ -22,8 +22,8 @@ use crate::{
     local::{LocalIdentity, LocalNode, LocalReport},
 };
 
-/// Plugin that connects and disconnects nodes. The methods are those of libcluster: `connect`, `disconnect` and
-/// `list_nodes`.
+/// Plugin that connects and disconnects nodes. The methods are those of libcluster: `connect`, `disconnect`
+/// and `list_nodes`.
 ///
 /// Operations run concurrently on one thread, so `Cell` and `RefCell` are sufficient for shared state. If an
 /// operation exceeds its deadline (`opts.deadline`, by default 5 s) or panics, its future is dropped, and it
@@ -113,11 +113,11 @@ pub trait Connector: Sized + 'static {
     /// # use cluster_sdk::{Node, Check};
     /// async fn dial(node: &Node) -> Vec<Check> {
     ///     let Some(address) = node.addresses().next() else {
-    ///         return vec![Check::fail("address", "the node has no address", "set [node].addresses on that node")];
+    ///         return vec![Check::fail("address", "the node has no address", "set [node].addresses")];
     ///     };
     ///     vec![match tokio::net::TcpStream::connect(address).await {
     ///         Ok(_) => Check::pass("tcp", format!("{address} accepts connections")),
-    ///         Err(err) => Check::fail("tcp", format!("{address}: {err}"), "check that the service runs there"),
+    ///         Err(err) => Check::fail("tcp", format!("{address}: {err}"), "start the service"),
     ///     }]
     /// }
     /// ```
@@ -130,7 +130,8 @@ pub trait Connector: Sized + 'static {
         std::future::ready(Vec::new())
     }
 
-    /// Stops the connector. Before this call, all operations have ended. Return before the deadline of the stop.
+    /// Stops the connector. Before this call, all operations have ended. Return before the deadline of the
+    /// stop.
     fn stop(&self) -> impl Future<Output = ()> {
         std::future::ready(())
     }

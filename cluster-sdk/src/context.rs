@@ -47,7 +47,8 @@ pub const COUNTERS_MAX: usize = 64;
 ///     async fn run(_: Config, ctx: Context) -> Result<()> {
 ///         // First the complete list, then changes.
 ///         ctx.report(View::complete([Node::try_new("a@h")?, Node::try_new("b@h")?]))?;
-///         ctx.apply(Changes { removals: [Node::try_new("a@h")?].into_iter().collect(), ..Changes::default() })?;
+///         let removals = [Node::try_new("a@h")?].into_iter().collect();
+///         ctx.apply(Changes { removals, ..Changes::default() })?;
 ///         ctx.count("changes", 1);
 ///         ctx.degraded("the source has ended its stream");
 ///         // Waits for the stop, to clean up.
@@ -150,8 +151,8 @@ impl Context {
     /// If a lookup fails, do not report an empty view, because it removes all members. Call
     /// [`Context::degraded`], or return an error from `run`.
     ///
-    /// List each node once. If several ready nodes have one name, the last one is the member, and the daemon shows the
-    /// topology as degraded.
+    /// List each node once. If several ready nodes have one name, the last one is the member, and the daemon
+    /// shows the topology as degraded.
     ///
     /// # Errors
     /// [`ReportError`] if the view exceeds a limit or has an invalid node, or the instance is stopping. The
@@ -168,9 +169,9 @@ impl Context {
         self.shared.host.report(&Report::Apply(changes))
     }
 
-    /// Reports that there is no problem, and that the nodes of the source are known. A first list with nodes, or a complete
-    /// one, does the same. A strategy that waits for messages of the nodes calls this method when each node had the time to
-    /// send one.
+    /// Reports that there is no problem, and that the nodes of the source are known. A first list with nodes,
+    /// or a complete one, does the same. A strategy that waits for messages of the nodes calls this method
+    /// when each node had the time to send one.
     pub fn healthy(&self) {
         self.shared.set_health(HealthCode::RUNNING, None);
     }
@@ -186,7 +187,8 @@ impl Context {
         self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }
 
-    /// Reports that the source denies access, as with the HTTP status 401 or 403. The reported nodes stay members.
+    /// Reports that the source denies access, as with the HTTP status 401 or 403. The reported nodes stay
+    /// members.
     pub fn denied(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
     }
@@ -240,9 +242,9 @@ impl Context {
         }
     }
 
-    /// Adds to a monotonic counter, which starts at 0 with each instance. Use a name in snake case. The daemon
-    /// receives the counters at most once a second, and exports them as `cluster_plugin_counts_total`. The call
-    /// is cheap enough for each received datagram.
+    /// Adds to a monotonic counter, which starts at 0 with each instance. Use a name in snake case. The
+    /// daemon receives the counters at most once a second, and exports them as `cluster_plugin_counts_total`.
+    /// The call is cheap enough for each received datagram.
     pub fn count(&self, counter: &'static str, add: u64) {
         let mut status = self.shared.status();
         if let Some(count) = status.counters.get_mut(counter) {

@@ -1,7 +1,7 @@
 //! Checks that a strategy or a connector runs for `cluster-host doctor`.
 //!
-//! For a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it does not announce or connect
-//! anything. The reason of its exit is the list of checks, as JSON.
+//! For a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it does not announce or
+//! connect anything. The reason of its exit is the list of checks, as JSON.
 
 use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
@@ -19,8 +19,8 @@ pub const CHECKS_MAX: usize = 64;
 
 /// Result of one check, with a suggested fix.
 ///
-/// The message contains addresses, files and responses. The suggested fix is a command or an edit. Neither contains a
-/// secret.
+/// The message contains addresses, files and responses. The suggested fix is a command or an edit. Neither
+/// contains a secret.
 ///
 /// # Examples
 ///

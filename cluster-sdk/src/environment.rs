@@ -1,5 +1,5 @@
-//! Environment variables for commands and plugin processes. Only allowed variables of the daemon are passed on, because
-//! others may be secrets.
+//! Environment variables for commands and plugin processes. Only allowed variables of the daemon are passed
+//! on, because others may be secrets.
 
 use std::{
     collections::BTreeMap,
@@ -37,7 +37,8 @@ const HIDDEN_BYTES_MIN: usize = 4;
 /// ```
 /// use cluster_sdk::Environment;
 ///
-/// let env = [("TOKEN".to_owned(), "hunter2".to_owned()), ("LD_PRELOAD".to_owned(), "evil.so".to_owned())].into();
+/// let env =
+///     [("TOKEN".to_owned(), "hunter2".to_owned()), ("LD_PRELOAD".to_owned(), "evil.so".to_owned())].into();
 /// let environment = Environment { env: &env, pass_env: &["AWS_*".to_owned()] };
 /// // Variables of the dynamic loader are not allowed.
 /// assert_eq!(environment.validate()[0].to_string(), "env.LD_PRELOAD: LD_* is never set");
@@ -55,9 +56,9 @@ pub struct Environment<'a> {
 }
 
 impl Environment<'_> {
-    /// Returns the variables of the new process: `env`, those in `pass_env`, and `PATH`, `HOME`, `LANG`, `LC_*`,
-    /// `TZ`, `TMPDIR` and the variables for proxies and CA certificates. Variables of the daemon that begin with
-    /// `LD_` are left out, because they make the dynamic loader run other code.
+    /// Returns the variables of the new process: `env`, those in `pass_env`, and `PATH`, `HOME`, `LANG`,
+    /// `LC_*`, `TZ`, `TMPDIR` and the variables for proxies and CA certificates. Variables of the daemon that
+    /// begin with `LD_` are left out, because they make the dynamic loader run other code.
     #[must_use]
     pub fn variables(&self) -> BTreeMap<OsString, OsString> {
         self.of(std::env::vars_os())

@@ -1,8 +1,8 @@
 //! HTTP client for JSON APIs (feature `http`).
 //!
-//! The client is [`reqwest`](https://docs.rs/reqwest) with what most discovery APIs need: retries with exponential backoff
-//! and `Retry-After`, pages, size limits, `ETag`, secrets in headers, client certificates, and errors with a suggested
-//! fix.
+//! The client is [`reqwest`](https://docs.rs/reqwest) with what most discovery APIs need: retries with
+//! exponential backoff and `Retry-After`, pages, size limits, `ETag`, secrets in headers, client
+//! certificates, and errors with a suggested fix.
 //!
 //! ```standalone_crate
 //! use cluster_sdk::{Context, Discover, Node, Result, Secret, View, schemars, serde};
@@ -61,7 +61,8 @@
 //!     let body = r#"{ "servers": [{ "private_ip": "10.0.0.7" }], "meta": { "next_page": null } }"#;
 //!     write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 //! });
-//! let config = cluster_sdk::serde_json::json!({ "token": "hunter2", "http": { "timeout": "5s" }, "api": api });
+//! let config =
+//!     cluster_sdk::serde_json::json!({ "token": "hunter2", "http": { "timeout": "5s" }, "api": api });
 //! let host = cluster_sdk::testing::TestHost::discover::<Cloud>(config)?;
 //! let cluster_sdk::Report::Reset(view) = host.next_report()? else { panic!("expected a list") };
 //! assert_eq!(view.nodes.len(), 1);
@@ -72,11 +73,11 @@
 //! - A client is cheap to clone and keeps connections open. It can be a field of a configuration.
 //! - [`Request::lines`] reads a response while it arrives, for a watch.
 //! - Proxies are taken from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
-//! - Redirects and next pages are followed on the same server only, because headers may contain secrets. Redirects are
-//!   followed for GET and HEAD only.
+//! - Redirects and next pages are followed on the same server only, because headers may contain secrets.
+//!   Redirects are followed for GET and HEAD only.
 //! - HTTP/1.1; TLS 1.2 and 1.3 by rustls with ring. No compression and no cookies.
-//! - With the feature `fake-clock`, a paused clock does not advance during a request. Delays between retries take no
-//!   time in a test. A test with a server that never answers needs the real clock.
+//! - With the feature `fake-clock`, a paused clock does not advance during a request. Delays between retries
+//!   take no time in a test. A test with a server that never answers needs the real clock.
 
 mod cache;
 mod error;

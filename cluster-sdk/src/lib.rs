@@ -1,8 +1,8 @@
 //! SDK for strategies and connectors of `cluster-host`: one trait and one macro per plugin.
 //!
 //! A *strategy* discovers the nodes of a topology. Implement [`Discover`] to look them up at an interval, or
-//! [`Strategy`] to watch a source, or [`Registry`] if the nodes announce themselves in a store. A *connector* connects and disconnects nodes: implement [`Connector`].
-//! This is a complete plugin:
+//! [`Strategy`] to watch a source, or [`Registry`] if the nodes announce themselves in a store. A *connector*
+//! connects and disconnects nodes: implement [`Connector`]. This is a complete plugin:
 //!
 //! ```standalone_crate
 //! use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde};

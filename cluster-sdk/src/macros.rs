@@ -22,8 +22,8 @@
 /// assert_eq!(example::plugin().handshake().exports().collect::<Vec<_>>().len(), 1);
 /// ```
 ///
-/// The lists are `strategies`, `discover`, `registries` and `connectors`, in any order. Duplicate or invalid names are
-/// compiler errors. Set `crate-type = ["cdylib", "rlib"]` to build a library for both uses.
+/// The lists are `strategies`, `discover`, `registries` and `connectors`, in any order. Duplicate or invalid
+/// names are compiler errors. Set `crate-type = ["cdylib", "rlib"]` to build a library for both uses.
 #[macro_export]
 macro_rules! export_plugin {
     ($($lists:tt)*) => {
@@ -54,7 +54,9 @@ macro_rules! export_plugin {
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
 /// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
-/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
+/// #         Ok(View::complete([Node::try_new("a@h")?]))
+/// #     }
 /// # }
 /// cluster_sdk::plugin!(discover: [Here]);
 ///

@@ -1,7 +1,7 @@
 //! Runs commands, with limits for their time and their output.
 //!
-//! A command has a clean [`Environment`] and its own process group. When the future is dropped, the command is killed,
-//! together with all processes that it started.
+//! A command has a clean [`Environment`] and its own process group. When the future is dropped, the command
+//! is killed, together with all processes that it started.
 
 use std::{
     env,
@@ -35,7 +35,8 @@ const TAIL_BYTES_MAX: usize = 4 * 1024;
 /// Lines of a reason, and characters of each line.
 const REASON_LINES_MAX: usize = 5;
 const REASON_LINE_CHARS_MAX: usize = 300;
-/// Time to read the output after the end of a command. A background process can keep the pipe open indefinitely.
+/// Time to read the output after the end of a command. A background process can keep the pipe open
+/// indefinitely.
 const OUTPUT_GRACE: Duration = Duration::from_millis(250);
 /// Stack of the thread that waits for the end of a command.
 const STACK_BYTES: usize = 64 * 1024;
@@ -53,7 +54,8 @@ const STACK_BYTES: usize = 64 * 1024;
 /// # runtime.block_on(async {
 /// let env = BTreeMap::new();
 /// let environment = Environment { env: &env, pass_env: &[] };
-/// let command = Command::new(&["echo".to_owned()], environment).arg("app@10.0.0.7").timeout(Duration::from_secs(10));
+/// let command =
+///     Command::new(&["echo".to_owned()], environment).arg("app@10.0.0.7").timeout(Duration::from_secs(10));
 /// assert_eq!(command.output(1024).await?, b"app@10.0.0.7\n");
 /// let error = Command::new(&["false".to_owned()], environment).run().await.unwrap_err();
 /// assert_eq!(error.to_string(), "\"false\" failed with exit status: 1, without any output");
@@ -143,8 +145,8 @@ fn failure_output(output: &str) -> String {
 }
 
 impl<'a> Command<'a> {
-    /// Creates a command from a program with its first arguments, and an environment. It does not use a shell.
-    /// The `PATH` of this environment is searched for the program.
+    /// Creates a command from a program with its first arguments, and an environment. It does not use a
+    /// shell. The `PATH` of this environment is searched for the program.
     #[must_use]
     pub fn new(words: &[String], environment: Environment<'a>) -> Self {
         let mut words = words.iter();
@@ -192,7 +194,8 @@ impl<'a> Command<'a> {
         self.execute(Purpose::Effect).await.map(drop)
     }
 
-    /// Runs the command, returns its standard output of at most `bytes_max` bytes, and kills all processes that it started. An incomplete output is an error.
+    /// Runs the command, returns its standard output of at most `bytes_max` bytes, and kills all processes
+    /// that it started. An incomplete output is an error.
     ///
     /// # Errors
     /// [`CommandError`] if the command fails or is killed.
@@ -277,8 +280,8 @@ enum Purpose {
     Output { bytes_max: usize },
 }
 
-/// Returns the file of a program in the directories of `path`. With a file, the standard library uses `posix_spawn`.
-/// With only a name, it uses `fork`, which takes longer the more memory the daemon has.
+/// Returns the file of a program in the directories of `path`. With a file, the standard library uses
+/// `posix_spawn`. With only a name, it uses `fork`, which takes longer the more memory the daemon has.
 fn find_program(name: &str, path: &OsStr) -> Option<PathBuf> {
     if name.contains('/') {
         return None;
@@ -333,8 +336,8 @@ struct ProcessGroup {
 }
 
 impl ProcessGroup {
-    /// Waits for the end of a command in a thread. The command is therefore reaped even if the runtime ends first, and
-    /// no signal handler is necessary, which plugins must not install.
+    /// Waits for the end of a command in a thread. The command is therefore reaped even if the runtime ends
+    /// first, and no signal handler is necessary, which plugins must not install.
     fn wait_in_thread(
         mut child: Child,
         purpose: Purpose,

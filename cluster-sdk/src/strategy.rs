@@ -58,8 +58,8 @@ pub trait Strategy: Sized + 'static {
     /// Use [`tokio::task::spawn_blocking`] for blocking work.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it with exponential backoff, and the reported nodes stay
-    /// members.
+    /// An error ends this instance. The daemon restarts it with exponential backoff, and the reported nodes
+    /// stay members.
     fn run(config: Self::Config, ctx: Context) -> impl Future<Output = Result<()>>;
 
     /// Returns checks for `cluster-host doctor` that explain why no nodes are found, from the config to the

@@ -39,8 +39,8 @@
 //! - **Reports of a strategy:** [`next_view`](TestHost::next_view), [`next_report`](TestHost::next_report),
 //!   [`wait_for_report`](TestHost::wait_for_report)
 //! - **Reports of a connector:** [`next_connection_change`](TestHost::next_connection_change),
-//!   [`wait_for_connections`](TestHost::wait_for_connections), [`next_availability`](TestHost::next_availability),
-//!   [`next_local`](TestHost::next_local)
+//!   [`wait_for_connections`](TestHost::wait_for_connections),
+//!   [`next_availability`](TestHost::next_availability), [`next_local`](TestHost::next_local)
 //! - **Operations of a connector:** [`perform`](TestHost::perform), or [`submit`](TestHost::submit),
 //!   [`cancel`](TestHost::cancel), [`outcome`](TestHost::outcome)
 //! - **Status and log:** [`status`](TestHost::status), [`wait_for_status`](TestHost::wait_for_status),
@@ -89,7 +89,8 @@ const STUCK: &str = "the thread of the instance is blocked";
 /// Host for one instance. The instance is stopped when the host is dropped.
 ///
 /// ```
-/// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Operation, Outcome, Result, schemars, serde};
+/// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Operation, Outcome, Result};
+/// use cluster_sdk::{schemars, serde};
 /// use cluster_sdk::{host::OperationOutcome, testing::TestHost};
 ///
 /// #[derive(serde::Deserialize, schemars::JsonSchema)]

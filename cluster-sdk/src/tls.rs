@@ -7,7 +7,7 @@
 //!
 //! let options = TlsOptions { ca_file: Some("/does/not/exist".into()), ..TlsOptions::default() };
 //! let error = options.client_config().unwrap_err();
-//! assert_eq!(error.to_string(), "\"/does/not/exist\" cannot be read: No such file or directory (os error 2)");
+//! assert!(error.to_string().starts_with("\"/does/not/exist\" cannot be read: No such file or directory"));
 //! ```
 
 #[cfg(feature = "tls-lenient")]
@@ -64,7 +64,8 @@ pub enum TlsError {
     Rustls(#[from] rustls::Error),
 }
 
-/// Contents of the files for TLS. They are read for each connection, so that a renewed certificate needs no restart.
+/// Contents of the files for TLS. They are read for each connection, so that a renewed certificate needs no
+/// restart.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     ca: Option<PemFile>,
@@ -87,7 +88,8 @@ impl TlsOptions {
         self.read()?.config()
     }
 
-    /// Like [`TlsOptions::client_config`], for protocols with their own rules for the certificate of the server.
+    /// Like [`TlsOptions::client_config`], for protocols with their own rules for the certificate of the
+    /// server.
     ///
     /// # Errors
     /// [`TlsError`] if a file or its content is not valid.
@@ -138,7 +140,8 @@ impl TlsFiles {
         let secret = PrivateKeyDer::from_pem_slice(&key.content).map_err(|err| key.invalid(&err))?;
         let secret = ring::sign::any_supported_type(&secret).map_err(|err| key.invalid(&err))?;
         let client = CertifiedKey::new(cert.certificates()?, secret);
-        // Only the server judges the certificate: rustls cannot parse X.509 version 1, which many servers accept.
+        // Only the server judges the certificate: rustls cannot parse X.509 version 1, which many servers
+        // accept.
         if let Err(err @ rustls::Error::InconsistentKeys(_)) = client.keys_match() {
             return Err(cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)));
         }

@@ -114,7 +114,8 @@ fn names(report: &Report) -> Vec<String> {
     nodes.iter().map(|node| node.to_name().unwrap().to_string()).collect()
 }
 
-/// While the store fails or hangs, no report pretends that a node was seen, and the last one has no time to live.
+/// While the store fails or hangs, no report pretends that a node was seen, and the last one has no time to
+/// live.
 #[test]
 fn an_outage_is_reported_and_silences_no_node() {
     for (name, mode, reason) in [

@@ -170,7 +170,8 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// The daemon adds a conflict to each status of the strategy, until a report of the same part ends the conflict.
+/// The daemon adds a conflict to each status of the strategy, until a report of the same part ends the
+/// conflict.
 #[test]
 fn nodes_with_one_name_degrade_the_topology() {
     let (host, ctx) = start(u32::MAX);

@@ -37,47 +37,51 @@ pub struct Http {
 }
 
 parser_options! {
-    /// Options of the `http` strategy, which requests the nodes from an HTTP API at an interval. The response is JSON,
-    /// or one name per line. If a request fails or the response cannot be parsed, the known nodes stay and the topology
-    /// is degraded. If a later page fails, its nodes stay. If an item is not a valid node, the other nodes are used.
+    /// Options of the `http` strategy, which requests the nodes from an HTTP API at an interval. The response
+    /// is JSON, or one name per line. If a request fails or the response cannot be parsed, the known nodes
+    /// stay and the topology is degraded. If a later page fails, its nodes stay. If an item is not a valid
+    /// node, the other nodes are used.
     pub struct HttpConfig {
-        /// URL to request, for example `http://127.0.0.1:8500/v1/catalog/service/shop`. Required. It must not contain a
-        /// user or a password: use `headers` or `bearer`.
+        /// URL to request, for example `http://127.0.0.1:8500/v1/catalog/service/shop`. Required. It must not
+        /// contain a user or a password: use `headers` or `bearer`.
         pub url: Url,
-        /// Unix socket to connect to instead of the host of `url`, for example `"${NOMAD_SECRETS_DIR}/api.sock"`.
-        /// Default: TCP.
+        /// Unix socket to connect to instead of the host of `url`, for example
+        /// `"${NOMAD_SECRETS_DIR}/api.sock"`. Default: TCP.
         #[serde(default)]
         pub unix_socket: Option<PathBuf>,
-        /// Location of the next page. "link": the header `link` with rel="next". "/links/next": a JSON pointer to the
-        /// URL. `{ pointer = "/meta/next_page", query = "page" }`: a JSON pointer to a token for the query. `{ header =
-        /// "X-Nomad-NextToken", query = "next_token" }`: a header with a token for the query. Default: there is only
-        /// one page.
+        /// Location of the next page. "link": the header `link` with rel="next". "/links/next": a JSON
+        /// pointer to the URL. `{ pointer = "/meta/next_page", query = "page" }`: a JSON pointer to a token
+        /// for the query. `{ header = "X-Nomad-NextToken", query = "next_token" }`: a header with a token for
+        /// the query. Default: there is only one page.
         #[serde(default)]
         pub next: Option<NextPage>,
-        /// Header with the index for blocking queries: "X-Consul-Index" or "X-Nomad-Index". The server then delays each
-        /// response until the list changes, at most for `interval`. That time is added to `timeout`. Not allowed
-        /// together with `next`. Default: no blocking queries.
+        /// Header with the index for blocking queries: "X-Consul-Index" or "X-Nomad-Index". The server then
+        /// delays each response until the list changes, at most for `interval`. That time is added to
+        /// `timeout`. Not allowed together with `next`. Default: no blocking queries.
         #[serde(default)]
         pub index_header: Option<String>,
-        /// Time between a response and the next request, plus or minus 10 %. Default "10s". After a failure, the next
-        /// attempt follows after 500 ms. Further attempts wait longer, and at least as long as the server requires.
+        /// Time between a response and the next request, plus or minus 10 %. Default "10s". After a failure,
+        /// the next attempt follows after 500 ms. Further attempts wait longer, and at least as long as the
+        /// server requires.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Time limit of one attempt, from the DNS lookup to the last byte of a page. Default "10s".
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Number of immediate retries for a page if the server cannot be reached, returns 429 or 5xx, or sends an
-        /// incomplete response. Default 2, at most 10.
+        /// Number of immediate retries for a page if the server cannot be reached, returns 429 or 5xx, or
+        /// sends an incomplete response. Default 2, at most 10.
         #[serde(default = "default_retries")]
         pub retries: u32,
         /// Maximum size of a page in bytes. Default 16 MiB.
         #[serde(default = "default_body_bytes_max")]
         pub body_bytes_max: u64,
-        /// HTTP headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, for example `{ X-Consul-Token =
-        /// { file = "/run/secrets/consul" } }`. Values are never printed. Files are read again for each request.
+        /// HTTP headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, for example `{
+        /// X-Consul-Token = { file = "/run/secrets/consul" } }`. Values are never printed. Files are read
+        /// again for each request.
         #[serde(default)]
         pub headers: BTreeMap<String, Secret>,
-        /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or `{ env = NAME }`.
+        /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or
+        /// `{ env = NAME }`.
         #[serde(default)]
         pub bearer: Option<Secret>,
         /// PEM file with the CA certificates for the server. Default: the certificates of the system.

@@ -19,33 +19,33 @@ macro_rules! parser_options {
         #[schemars(crate = "cluster_sdk::schemars")]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// JSON pointer to the list, for example "/data/instances". Default: the complete document if it is a list,
-            /// otherwise its key "nodes".
+            /// JSON pointer to the list, for example "/data/instances". Default: the complete document if it
+            /// is a list, otherwise its key "nodes".
             #[serde(default)]
             pub pointer: Option<crate::parser::Pointer>,
-            /// Template for the names of nodes, with fields of an item: "app@{Address}", "app@{Node.Address}" for a
-            /// nested field, or "app@{/Node/Address}" with a JSON pointer. "app@{value}" uses a string or a line.
-            /// "app@{Service.Address|Node.Address}" uses the first field that is not empty. Default: a string or a line
-            /// is the name, and an object has the key "name".
+            /// Template for the names of nodes, with fields of an item: "app@{Address}", "app@{Node.Address}"
+            /// for a nested field, or "app@{/Node/Address}" with a JSON pointer. "app@{value}" uses a string
+            /// or a line. "app@{Service.Address|Node.Address}" uses the first field that is not empty.
+            /// Default: a string or a line is the name, and an object has the key "name".
             #[serde(default)]
             pub name_template: Option<cluster_sdk::NameTemplate>,
-            /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of strings. If an
-            /// item has none of these fields, connectors use the host part of its name. Default: "addresses" and
-            /// "address".
+            /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of
+            /// strings. If an item has none of these fields, connectors use the host part of its name.
+            /// Default: "addresses" and "address".
             #[serde(default)]
             pub addresses: Option<Vec<crate::parser::Field>>,
-            /// Port of each address, or of the host part of the name: a number, or the field that contains it. It replaces
-            /// a port in an address. Default: the addresses stay as they are.
+            /// Port of each address, or of the host part of the name: a number, or the field that contains
+            /// it. It replaces a port in an address. Default: the addresses stay as they are.
             #[serde(default)]
             pub port: Option<crate::parser::Port>,
-            /// Attributes and their fields, for example `{ zone = "Meta.zone" }`. Missing fields are left out. A list
-            /// of strings is joined with commas. Default: the key "attributes".
+            /// Attributes and their fields, for example `{ zone = "Meta.zone" }`. Missing fields are left
+            /// out. A list of strings is joined with commas. Default: the key "attributes".
             #[serde(default)]
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
             /// Fields and the values that they have in a ready node, for example `{ status = "running" }` or
-            /// `{ "Checks.*.Status" = ["passing", "warning"] }`. `*` stands for each item of a list. A node that is not
-            /// ready stays a member and keeps its connection, but is not connected again. Default: a node is ready
-            /// unless its key "ready" is false.
+            /// `{ "Checks.*.Status" = ["passing", "warning"] }`. `*` stands for each item of a list. A node
+            /// that is not ready stays a member and keeps its connection, but is not connected again.
+            /// Default: a node is ready unless its key "ready" is false.
             #[serde(default)]
             pub ready: Option<std::collections::BTreeMap<String, crate::parser::ReadyValues>>,
         }

@@ -51,7 +51,8 @@ impl DnsClient {
         response::parse(&message, name, kind)
     }
 
-    /// Returns the complete response of a server. With `is_extended`, it may have more than 512 bytes over UDP (EDNS).
+    /// Returns the complete response of a server. With `is_extended`, it may have more than 512 bytes over
+    /// UDP (EDNS).
     async fn message(
         &self,
         server: SocketAddr,

@@ -76,8 +76,8 @@ impl Discovery {
         if self.has_failed && self.views.iter().all(is_unknown) {
             self.views.clear();
         }
-        // An unknown part must be reported first. Otherwise, its nodes could be missing from the reports of the other
-        // parts.
+        // An unknown part must be reported first. Otherwise, its nodes could be missing from the reports of
+        // the other parts.
         self.views.sort_by_key(|view| view.completeness == Completeness::Complete);
         DiscoveryResult {
             views: self.views,

@@ -9,10 +9,10 @@
 //!           client: one query over UDP, and over TCP if the response was truncated
 //! ```
 //!
-//! **Invariant:** an error never removes a node. Only a response without an error and without records means that there
-//! are no nodes. If a name cannot be looked up for any other reason, the discovery result is partial, or there is none.
-//! The modules that interpret responses (`response`, `discovery`, `naming`, `search_list`, `selection`, `schedule`) use
-//! no clock and no socket.
+//! **Invariant:** an error never removes a node. Only a response without an error and without records means
+//! that there are no nodes. If a name cannot be looked up for any other reason, the discovery result is
+//! partial, or there is none. The modules that interpret responses (`response`, `discovery`, `naming`,
+//! `search_list`, `selection`, `schedule`) use no clock and no socket.
 
 mod basename;
 mod client;

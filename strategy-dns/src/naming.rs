@@ -39,7 +39,8 @@ pub enum ResourceType {
 /// Types of records to look up, and the names of nodes that follow from them.
 #[derive(Debug, Clone)]
 pub(crate) enum Naming {
-    /// `BASENAME@ADDRESS`, from records of these types. The targets of SRV records are looked up in this family.
+    /// `BASENAME@ADDRESS`, from records of these types. The targets of SRV records are looked up in this
+    /// family.
     Addresses { types: Vec<RecordType>, family: IpFamily },
     /// `BASENAME@TARGET`, from SRV records.
     Targets,

@@ -53,9 +53,9 @@ enum QueryResult {
 impl Resolver {
     /// Looks up the records of the first name of the search list that has any.
     ///
-    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is an error of
-    /// `in_use`, the name that had the records before: a later name could belong to other nodes. If no name has records,
-    /// an error of any name fails the lookup.
+    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is an
+    /// error of `in_use`, the name that had the records before: a later name could belong to other nodes. If
+    /// no name has records, an error of any name fails the lookup.
     pub(crate) async fn lookup(&self, name: &Name, kinds: &[RecordType], in_use: Option<&Name>) -> Lookup {
         let (mut failures, mut tried) = (Vec::new(), Vec::new());
         let (mut denied_by, mut exists) = (None, false);
@@ -133,8 +133,8 @@ impl Resolver {
         }
     }
 
-    /// Queries one server after another until an answer is usable. Servers that did not answer are queried again after
-    /// the others.
+    /// Queries one server after another until an answer is usable. Servers that did not answer are queried
+    /// again after the others.
     async fn query_servers(
         &self,
         name: &Name,

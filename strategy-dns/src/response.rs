@@ -1,8 +1,9 @@
 //! Interpretation of a DNS response.
 //!
-//! According to RFC 1034 and RFC 2308, a response contains records of the name, an alias (with or without the records
-//! of its target), no data of this type, or the error that the name does not exist. Everything else is a
-//! [`ServerError`]. Some responses only look empty: a referral, and an alias whose target the server did not resolve.
+//! According to RFC 1034 and RFC 2308, a response contains records of the name, an alias (with or without the
+//! records of its target), no data of this type, or the error that the name does not exist. Everything else
+//! is a [`ServerError`]. Some responses only look empty: a referral, and an alias whose target the server did
+//! not resolve.
 
 use std::net::IpAddr;
 
@@ -29,8 +30,8 @@ pub(crate) enum Response {
     Alias(Alias),
 }
 
-/// Records of one name and type. The default has no records and a TTL of 0: a cache may keep an empty answer for a long
-/// time, and lookups at the usual interval find the first node earlier.
+/// Records of one name and type. The default has no records and a TTL of 0: a cache may keep an empty answer
+/// for a long time, and lookups at the usual interval find the first node earlier.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Records {
     pub(crate) data: Vec<RData>,

@@ -14,8 +14,8 @@ pub(crate) struct SearchList {
 impl SearchList {
     /// Returns the absolute names to look up, in order. A name with a trailing dot is already absolute.
     ///
-    /// A name with a dot is first tried as it is written, whatever `ndots` is. `inet_res` of Erlang does the same, so
-    /// libcluster finds the same nodes.
+    /// A name with a dot is first tried as it is written, whatever `ndots` is. `inet_res` of Erlang does the
+    /// same, so libcluster finds the same nodes.
     pub(crate) fn candidates(&self, name: &Name) -> Vec<Name> {
         let mut absolute = name.clone();
         absolute.set_fqdn(true);
@@ -55,7 +55,8 @@ mod tests {
         assert_eq!(found, expected);
     }
 
-    /// The expected order is that of resolv.conf(5), and for names with a dot that of `inet_res:getbyname/2` in OTP 25.
+    /// The expected order is that of resolv.conf(5), and for names with a dot that of `inet_res:getbyname/2`
+    /// in OTP 25.
     #[test]
     fn tries_the_names_in_order() {
         let kubernetes = ["ns.svc.cluster.local", "svc.cluster.local", "cluster.local"];

@@ -1,7 +1,8 @@
 //! Answers that may be a random selection of the records of a name.
 //!
-//! Amazon Route 53 [returns at most eight records](https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/routing-policy-multivalue.html),
-//! and such an answer looks like that of a name with exactly eight records. A record that it lacks is therefore
+//! Amazon Route 53 [returns at most eight
+//! records](https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/routing-policy-multivalue.html), and
+//! such an answer looks like that of a name with exactly eight records. A record that it lacks is therefore
 //! retained, until it has been absent for longer than chance can explain.
 
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use crate::response::Records;
 
 /// Number of records in a selection.
 const SELECTION_LEN: u16 = 8;
-/// Probability with which an absence may be chance. With an answer every 5 s, that is one false removal in 20 years.
+/// Probability with which an absence may be chance. With an answer every 5 s, that is one false removal in 20
+/// years.
 const CHANCE_MAX: f64 = 1e-9;
 /// Maximum time for which answers count as copies from a cache. It limits the time until a removal.
 const CACHED_MAX: Duration = Duration::from_secs(300);
@@ -25,7 +27,8 @@ const KNOWN_MAX: u16 = 1_000;
 pub(crate) struct Selection {
     /// Known records, each with the number of answers since it was last returned, in ascending order.
     known: Vec<(RData, i32)>,
-    /// Number of answers since the start. Nodes that were restored from disk may have been absent from all of them.
+    /// Number of answers since the start. Nodes that were restored from disk may have been absent from all of
+    /// them.
     answers: i32,
     /// Whether `known` has all records of the name.
     is_complete: bool,
@@ -36,7 +39,8 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Handles an answer, and adds the retained records to it. Returns whether it then has all records of the name.
+    /// Handles an answer, and adds the retained records to it. Returns whether it then has all records of the
+    /// name.
     pub(crate) fn handle_answer(&mut self, now: Instant, records: &mut Records) -> Completeness {
         let is_selection = records.data.len() == usize::from(SELECTION_LEN) && !self.was_larger;
         self.was_larger = records.data.len() > usize::from(SELECTION_LEN);

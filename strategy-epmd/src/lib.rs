@@ -1,5 +1,5 @@
-//! Distributed Erlang for `cluster-host`: strategies that find nodes with epmd, and a connector for the Erlang
-//! distribution.
+//! Distributed Erlang for `cluster-host`: strategies that find nodes with epmd, and a connector for the
+//! Erlang distribution.
 
 mod byte_reader;
 mod connector;

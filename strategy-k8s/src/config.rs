@@ -20,9 +20,9 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 
 /// Options of the `kubernetes` strategy, which finds pods with the Kubernetes API. A label selector selects
-/// EndpointSlices of Services, or pods. The API server is watched, so a change arrives within milliseconds; libcluster
-/// polls. The options `kubernetes_…`, `mode` and `polling_interval` are those of libcluster, and give nodes the same
-/// names.
+/// EndpointSlices of Services, or pods. The API server is watched, so a change arrives within milliseconds;
+/// libcluster polls. The options `kubernetes_…`, `mode` and `polling_interval` are those of libcluster, and
+/// give nodes the same names.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
@@ -30,71 +30,78 @@ pub struct KubernetesConfig {
     /// Part of the node names before the `@`. For example, "myapp" gives `myapp@10.1.2.3`. Required.
     pub kubernetes_node_basename: String,
     /// Label selector for EndpointSlices, which have the labels of their Service, or for pods if
-    /// `kubernetes_ip_lookup_mode` is "pods". Required unless `kubernetes_service_name` is set, which then selects the
-    /// EndpointSlices of that Service. Example: "app=myapp,tier in (web,api)".
+    /// `kubernetes_ip_lookup_mode` is "pods". Required unless `kubernetes_service_name` is set, which then
+    /// selects the EndpointSlices of that Service. Example: "app=myapp,tier in (web,api)".
     #[serde(default)]
     pub kubernetes_selector: Option<String>,
-    /// Namespace, or list of up to 64 namespaces. "*" selects all namespaces, and requires a ClusterRole. Default: the
-    /// namespace of the service account or of the kubeconfig's context. libcluster supports one namespace.
+    /// Namespace, or list of up to 64 namespaces. "*" selects all namespaces, and requires a ClusterRole.
+    /// Default: the namespace of the service account or of the kubeconfig's context. libcluster supports one
+    /// namespace.
     #[serde(default)]
     pub kubernetes_namespace: Option<Namespaces>,
-    /// Name of the headless Service that gives the pods their host names. Required if `mode` is "hostname": the name is
-    /// part of the node names.
+    /// Name of the headless Service that gives the pods their host names. Required if `mode` is "hostname":
+    /// the name is part of the node names.
     #[serde(default)]
     pub kubernetes_service_name: Option<String>,
-    /// Directory with the files `token`, `ca.crt` and `namespace` of the service account. The token is read again for
-    /// each request. Default "/var/run/secrets/kubernetes.io/serviceaccount".
+    /// Directory with the files `token`, `ca.crt` and `namespace` of the service account. The token is read
+    /// again for each request. Default "/var/run/secrets/kubernetes.io/serviceaccount".
     #[serde(default = "service_account")]
     pub kubernetes_service_account_path: PathBuf,
-    /// Address of the API server, for example `kubernetes.default.svc`, `10.0.0.1:6443` or `https://api.example:6443`.
-    /// As in libcluster, the cluster domain is appended to a name without a port, unless the name ends with the domain
-    /// or with a dot. Default: the environment variables `KUBERNETES_SERVICE_HOST` and `KUBERNETES_SERVICE_PORT`, which
-    /// each pod has, otherwise "kubernetes.default.svc".
+    /// Address of the API server, for example `kubernetes.default.svc`, `10.0.0.1:6443` or
+    /// `https://api.example:6443`. As in libcluster, the cluster domain is appended to a name without a port,
+    /// unless the name ends with the domain or with a dot. Default: the environment variables
+    /// `KUBERNETES_SERVICE_HOST` and `KUBERNETES_SERVICE_PORT`, which each pod has, otherwise
+    /// "kubernetes.default.svc".
     #[serde(default)]
     pub kubernetes_master: Option<String>,
-    /// Name of the cluster. The cluster domain is this name followed by ".local". Default "cluster". The environment
-    /// variable `CLUSTER_DOMAIN` has priority, also in node names, where libcluster ignores it.
+    /// Name of the cluster. The cluster domain is this name followed by ".local". Default "cluster". The
+    /// environment variable `CLUSTER_DOMAIN` has priority, also in node names, where libcluster ignores it.
     #[serde(default)]
     pub kubernetes_cluster_name: Option<String>,
-    /// Source of the addresses: "endpoints" for Services, or "pods". With "endpoints", EndpointSlices are read, or
-    /// Endpoints if the API server refuses EndpointSlices. `endpoint_slices` has the same effect. Default "endpoints".
+    /// Source of the addresses: "endpoints" for Services, or "pods". With "endpoints", EndpointSlices are
+    /// read, or Endpoints if the API server refuses EndpointSlices. `endpoint_slices` has the same effect.
+    /// Default "endpoints".
     #[serde(default)]
     pub kubernetes_ip_lookup_mode: LookupMode,
-    /// Whether the API server may return the first list from its cache. This is cheaper, but the list may be older.
-    /// Default false.
+    /// Whether the API server may return the first list from its cache. This is cheaper, but the list may be
+    /// older. Default false.
     #[serde(default)]
     pub kubernetes_use_cached_resources: bool,
-    /// Part of the node names after the `@`: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or "hostname"
-    /// (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`, for a StatefulSet). With "hostname", pods without a host name
-    /// are ignored. Default "ip".
+    /// Part of the node names after the `@`: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or
+    /// "hostname" (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`, for a StatefulSet). With "hostname", pods
+    /// without a host name are ignored. Default "ip".
     #[serde(default)]
     pub mode: Mode,
-    /// Time between two lists if the strategy polls: with `poll`, or if it may list but not watch. Default "5s", at
-    /// least "500ms".
+    /// Time between two lists if the strategy polls: with `poll`, or if it may list but not watch. Default
+    /// "5s", at least "500ms".
     #[serde(default = "polling_interval")]
     pub polling_interval: ConfigDuration,
 
     /// Whether to poll like libcluster instead of watching. Default false. Not in libcluster.
     #[serde(default)]
     pub poll: bool,
-    /// Pods to include: "ready" (the Service publishes them as ready), "serving" (they pass their readiness probe) or
-    /// "all". A pod that terminates is leaving while it serves, and with "all" until it is deleted. Default "ready". If
-    /// `kubernetes_ip_lookup_mode` is "pods", the default is "all" as in libcluster, but without pods that have ended.
+    /// Pods to include: "ready" (the Service publishes them as ready), "serving" (they pass their readiness
+    /// probe) or "all". A pod that terminates is leaving while it serves, and with "all" until it is deleted.
+    /// Default "ready". If `kubernetes_ip_lookup_mode` is "pods", the default is "all" as in libcluster, but
+    /// without pods that have ended.
     #[serde(default)]
     pub include: Option<Include>,
-    /// Handling of pods that terminate: "leaving" keeps existing connections and makes no new ones, "drop" removes the
-    /// node immediately. Default "leaving". Not in libcluster, whose Endpoints contain no such pods.
+    /// Handling of pods that terminate: "leaving" keeps existing connections and makes no new ones, "drop"
+    /// removes the node immediately. Default "leaving". Not in libcluster, whose Endpoints contain no such
+    /// pods.
     #[serde(default)]
     pub terminating: Terminating,
-    /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default with "pods": the primary address of each
-    /// pod, as in libcluster. Default with Services: the family of the address in the name of the local node, or of
-    /// `pod_ip`, or of `KUBERNETES_SERVICE_HOST`, otherwise "ipv4". Not in libcluster.
+    /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default with "pods": the primary address
+    /// of each pod, as in libcluster. Default with Services: the family of the address in the name of the
+    /// local node, or of `pod_ip`, or of `KUBERNETES_SERVICE_HOST`, otherwise "ipv4". Not in libcluster.
     #[serde(default)]
     pub prefer: Option<IpFamily>,
-    /// Field selector, for example "metadata.name=myapp-abc", or "spec.nodeName!=node-7" for pods. Not in libcluster.
+    /// Field selector, for example "metadata.name=myapp-abc", or "spec.nodeName!=node-7" for pods. Not in
+    /// libcluster.
     #[serde(default)]
     pub field_selector: Option<String>,
-    /// Cluster domain. It has priority over `CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in libcluster.
+    /// Cluster domain. It has priority over `CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in
+    /// libcluster.
     #[serde(default)]
     pub cluster_domain: Option<String>,
     /// Path of a kubeconfig file. It replaces the service account outside of a cluster. Not in libcluster.
@@ -107,25 +114,28 @@ pub struct KubernetesConfig {
     /// certificates of the kubeconfig. Not in libcluster.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// PEM file with self-signed certificates of the API server. If it is set, only these certificates are accepted. The
-    /// file is read for each connection. If a CA issued the certificate of the server, use `ca_file` instead.
+    /// PEM file with self-signed certificates of the API server. If it is set, only these certificates are
+    /// accepted. The file is read for each connection. If a CA issued the certificate of the server, use
+    /// `ca_file` instead.
     #[serde(default)]
     pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
     /// URL of an HTTP proxy, for example `http://proxy.example:3128`. Default: no proxy, or the proxy of the
-    /// kubeconfig. The environment variable `HTTPS_PROXY` has no effect; to use it, write `"${HTTPS_PROXY}"`. Not in
-    /// libcluster.
+    /// kubeconfig. The environment variable `HTTPS_PROXY` has no effect; to use it, write `"${HTTPS_PROXY}"`.
+    /// Not in libcluster.
     #[serde(default)]
     pub proxy_url: Option<String>,
-    /// Whether to accept any server certificate, and "http://" URLs. An attacker on the network can then read the token
-    /// and change the list of nodes. Default false. libcluster before 3.5.1 does this if `ca.crt` is missing.
+    /// Whether to accept any server certificate, and "http://" URLs. An attacker on the network can then read
+    /// the token and change the list of nodes. Default false. libcluster before 3.5.1 does this if `ca.crt`
+    /// is missing.
     #[serde(default)]
     pub insecure_skip_tls_verify: bool,
-    /// Name of the pod that runs `cluster-host`. It identifies this pod if the local node has another name than the
-    /// options give it. Default: the environment variable `POD_NAME`, otherwise `HOSTNAME`. Not in libcluster.
+    /// Name of the pod that runs `cluster-host`. It identifies this pod if the local node has another name
+    /// than the options give it. Default: the environment variable `POD_NAME`, otherwise `HOSTNAME`. Not in
+    /// libcluster.
     #[serde(default)]
     pub pod_name: Option<String>,
-    /// IP address of the pod that runs `cluster-host`, for the same purpose. Default: the environment variable
-    /// `POD_IP`. Not in libcluster.
+    /// IP address of the pod that runs `cluster-host`, for the same purpose. Default: the environment
+    /// variable `POD_IP`. Not in libcluster.
     #[serde(default)]
     pub pod_ip: Option<IpAddr>,
 }

@@ -55,8 +55,8 @@ impl Condition {
         Self { ready, serving: serving.unwrap_or(ready), terminating: terminating.unwrap_or(false) }
     }
 
-    /// Returns the status of the pod, or `None` if it is not included. `ready` alone is not enough: a Service that
-    /// publishes all pods as ready does so until they end.
+    /// Returns the status of the pod, or `None` if it is not included. `ready` alone is not enough: a Service
+    /// that publishes all pods as ready does so until they end.
     pub(crate) fn status(self, include: Include, terminating: Terminating) -> Option<PodStatus> {
         if self.terminating {
             return (terminating == Terminating::Leaving).then_some(PodStatus::Leaving);

@@ -27,8 +27,8 @@ pub(crate) enum ErrorKind {
     Forbidden,
     /// HTTP 404: the API server does not have this kind of object.
     NotFound,
-    /// HTTP 410: the watch cannot continue, so all objects must be listed again. This is normal after a restart of the
-    /// API server.
+    /// HTTP 410: the watch cannot continue, so all objects must be listed again. This is normal after a
+    /// restart of the API server.
     Expired,
     /// An event of the watch could not be parsed and is lost. All objects must be listed again.
     InvalidEvent,

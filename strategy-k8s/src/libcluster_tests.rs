@@ -1,6 +1,8 @@
-//! Tests that the options of libcluster have the same effect here: on the requests, and on the names of nodes.
+//! Tests that the options of libcluster have the same effect here: on the requests, and on the names of
+//! nodes.
 //!
-//! The expected names in `tests/fixtures/libcluster/kubernetes` are those of libcluster 3.5.0 for the same responses.
+//! The expected names in `tests/fixtures/libcluster/kubernetes` are those of libcluster 3.5.0 for the same
+//! responses.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +31,8 @@ fn names<O: Object>(config: &KubernetesConfig, environment: &PodEnvironment, ite
     nodes.filter(cluster_sdk::Node::is_ready).map(|node| node.name().to_string()).collect()
 }
 
-/// Returns the items of a response that libcluster received. Some have no name, which a real server always sends.
+/// Returns the items of a response that libcluster received. Some have no name, which a real server always
+/// sends.
 fn recorded(file: &str) -> Value {
     let path = format!("{}/../tests/fixtures/libcluster/kubernetes/{file}", env!("CARGO_MANIFEST_DIR"));
     let mut list: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
@@ -49,7 +52,8 @@ fn mode_ip_uses_ready_addresses_of_endpoints() {
     assert_eq!(found, ["myapp@10.0.0.1", "myapp@10.0.0.2"]);
 }
 
-/// libcluster gives a pod without a host name the name `myapp@.svc.prod-ns…`. Here, it is ignored, like failed pods.
+/// libcluster gives a pod without a host name the name `myapp@.svc.prod-ns…`. Here, it is ignored, like
+/// failed pods.
 #[test]
 fn mode_hostname_ignores_pods_without_host_name() {
     let config = config(json!({
@@ -59,8 +63,8 @@ fn mode_hostname_ignores_pods_without_host_name() {
     assert_eq!(found, ["myapp@p-0.svc.prod-ns.svc.cluster.local"]);
 }
 
-/// libcluster ignores `CLUSTER_DOMAIN` in names, and creates an invalid DNS name for an IPv6 address in the mode
-/// `:dns`.
+/// libcluster ignores `CLUSTER_DOMAIN` in names, and creates an invalid DNS name for an IPv6 address in the
+/// mode `:dns`.
 #[test]
 fn each_mode_gives_the_names_of_libcluster() {
     let item = |address: &str| {

@@ -1,5 +1,5 @@
-//! Information about one pod from one object. Only the fields that matter are stored, to save memory with thousands of
-//! pods.
+//! Information about one pod from one object. Only the fields that matter are stored, to save memory with
+//! thousands of pods.
 
 use cluster_sdk::Node;
 

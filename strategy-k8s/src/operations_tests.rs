@@ -1,5 +1,5 @@
-//! Tests everyday operations of a cluster with recordings of a real API server. They use the real strategy and the real
-//! membership, in virtual time.
+//! Tests everyday operations of a cluster with recordings of a real API server. They use the real strategy
+//! and the real membership, in virtual time.
 
 use std::{
     cell::RefCell,

@@ -5,8 +5,8 @@
 //!           many                 n : m             at most one node         n : 1
 //! ```
 //!
-//! Each Service that selects a pod has a slice with this pod, one per IP family. All of them are one node. A changed
-//! object affects only its own pods.
+//! Each Service that selects a pod has a slice with this pod, one per IP family. All of them are one node. A
+//! changed object affects only its own pods.
 
 mod entry;
 
@@ -42,7 +42,8 @@ pub(crate) struct PodTable {
     pods: HashMap<PodKey, PodEntry>,
     /// Pods of each node name. There are two while an address moves from one pod to the next.
     names: BTreeMap<NodeName, Vec<PodKey>>,
-    /// Pods in the state [`PodState::NamingError`] or [`PodState::OwnPod`]. [`Self::note`] needs them after each change.
+    /// Pods in the state [`PodState::NamingError`] or [`PodState::OwnPod`]. [`Self::note`] needs them after
+    /// each change.
     misnamed: BTreeSet<PodKey>,
     /// Number of slices of the preferred IP family, per Service.
     preferred: HashMap<ServiceKey, usize>,
@@ -118,8 +119,8 @@ impl PodTable {
         self.objects.keys().any(|key| scope.has(key))
     }
 
-    /// Returns the IP family of the node names, if these objects have only addresses of the other one. The names have a
-    /// family if it is configured, or if the known pods of the scope have it.
+    /// Returns the IP family of the node names, if these objects have only addresses of the other one. The
+    /// names have a family if it is configured, or if the known pods of the scope have it.
     pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
         let wanted = Some(self.policy.prefer);
         let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
@@ -367,7 +368,8 @@ impl PodTable {
         self.names.get(name).is_some_and(|pods| self.rivals(pods).next().is_some())
     }
 
-    /// Returns the nodes of all ready pods of a name, except the first one. Pods with `hostNetwork` can share a name.
+    /// Returns the nodes of all ready pods of a name, except the first one. Pods with `hostNetwork` can share
+    /// a name.
     fn rivals<'a>(&'a self, pods: &'a [PodKey]) -> impl Iterator<Item = &'a Node> {
         let shared = if pods.len() > 1 { pods } else { &[] };
         self.nodes_of(shared).filter(|node| node.is_ready() && !node.is_leaving()).skip(1)
@@ -380,16 +382,16 @@ impl PodTable {
         })
     }
 
-    /// Returns the node of a name. If an address moves to a new pod, the old pod is leaving and the new pod is
-    /// preferred. Otherwise the order is arbitrary, but does not depend on the order of the events.
+    /// Returns the node of a name. If an address moves to a new pod, the old pod is leaving and the new pod
+    /// is preferred. Otherwise the order is arbitrary, but does not depend on the order of the events.
     fn node_of(&self, pods: &[PodKey]) -> Option<&Node> {
         // Unlike `min_by_key`, this computes no rank if the name has only one pod.
         let rank = |node: &Node| (node.is_leaving(), !node.is_ready());
         self.nodes_of(pods).min_by(|a, b| (rank(a), a.entry_bytes()).cmp(&(rank(b), b.entry_bytes())))
     }
 
-    /// Computes the state of a pod from all observations. The objects of different Services are updated one after
-    /// another, so a pod terminates as soon as any of them shows it.
+    /// Computes the state of a pod from all observations. The objects of different Services are updated one
+    /// after another, so a pod terminates as soon as any of them shows it.
     fn state(&self, entry: &PodEntry) -> PodState {
         let is_preferred = |observation: &Observation| observation.family == Some(self.policy.prefer);
         let any_preferred = entry.observations.iter().any(|(_, observation)| is_preferred(observation));

@@ -42,8 +42,8 @@ impl ObjectQuery {
         }
     }
 
-    /// Returns the label selector and the field selector for a kind of object. EndpointSlices have a label with the
-    /// name of their Service. Endpoints have no such label, but the name itself.
+    /// Returns the label selector and the field selector for a kind of object. EndpointSlices have a label
+    /// with the name of their Service. Endpoints have no such label, but the name itself.
     pub(crate) fn selectors(&self, kind: ObjectKind) -> (Option<String>, Option<String>) {
         let (labels, name) = match (&self.label_selector, &self.service) {
             (None, Some(service)) if kind == ObjectKind::Endpoints => {

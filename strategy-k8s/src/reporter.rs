@@ -133,8 +133,8 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports the list of each namespace. Namespaces that have not been listed are reported first, so that their nodes
-    /// do not count as missing.
+    /// Reports the list of each namespace. Namespaces that have not been listed are reported first, so that
+    /// their nodes do not count as missing.
     fn report_all(&self, state: &mut State) {
         let (listed, unlisted): (Vec<_>, Vec<_>) =
             state.watchers.values().partition(|watcher| watcher.is_listed);
@@ -148,9 +148,9 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports a change. Nodes that left are removed immediately. Nodes that are only missing are left out of a
-    /// complete view: the daemon then waits before it removes them, in case a Service was deleted by accident. After an
-    /// empty view the next view is complete too, because it ends that wait.
+    /// Reports a change. Nodes that left are removed immediately. Nodes that are only missing are left out of
+    /// a complete view: the daemon then waits before it removes them, in case a Service was deleted by
+    /// accident. After an empty view the next view is complete too, because it ends that wait.
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
         let NodeChanges { changed, left, missing, has_conflict } = update;
         if state.refused.is_some()

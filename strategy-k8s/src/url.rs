@@ -15,8 +15,8 @@ pub(crate) enum UrlError {
     Proxy,
 }
 
-/// Returns the URL of an API server. As in libcluster, the cluster domain is appended to a name without a port, unless
-/// the name ends with the domain or with a dot.
+/// Returns the URL of an API server. As in libcluster, the cluster domain is appended to a name without a
+/// port, unless the name ends with the domain or with a dot.
 pub(crate) fn api_server_url(master: &str, domain: &str) -> Result<Uri, UrlError> {
     if master.contains('@') {
         return Err(UrlError::Credentials);

@@ -1,4 +1,5 @@
-//! Follows the objects of one namespace, or of all: lists them, watches them, and lists them again if necessary.
+//! Follows the objects of one namespace, or of all: lists them, watches them, and lists them again if
+//! necessary.
 //!
 //! ```text
 //!           ┌──────── 410, list timeout, invalid event ─────────────────┐
@@ -10,8 +11,9 @@
 //!  object
 //! ```
 //!
-//! The watch is that of `kube::runtime`, but without its backoff, which never grows while the first list fails: each
-//! attempt begins with an event that resets it. Here, only a completed operation resets the number of failures.
+//! The watch is that of `kube::runtime`, but without its backoff, which never grows while the first list
+//! fails: each attempt begins with an event that resets it. Here, only a completed operation resets the
+//! number of failures.
 
 mod poll;
 mod retry;
@@ -49,8 +51,8 @@ use crate::{
 const WATCH_SECS: u32 = 60;
 /// Time limit for the next page of a list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two attempts to use a missing permission while an alternative is in use. With the requests, a changed
-/// Role takes effect within 30 s.
+/// Time between two attempts to use a missing permission while an alternative is in use. With the requests, a
+/// changed Role takes effect within 30 s.
 const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(25);
 /// Maximum number of objects in a list. 5,000 pods have 51 slices.
 const OBJECTS_MAX: usize = 100_000;
@@ -66,7 +68,8 @@ pub(crate) struct NamespaceWatcher<H> {
     retry: RetryState,
     /// Why the preferred kind of object is not in use.
     fallback: Option<Reason>,
-    /// Why the preferred kind of object is polled. It stays until a watch is accepted, so attempts change no status.
+    /// Why the preferred kind of object is polled. It stays until a watch is accepted, so attempts change no
+    /// status.
     no_watch: Option<Reason>,
     /// Number of truncated objects in the last list.
     truncated: usize,
@@ -145,7 +148,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Follows objects of one kind until everything must be listed again. Returns the error if this kind is refused.
+    /// Follows objects of one kind until everything must be listed again. Returns the error if this kind is
+    /// refused.
     async fn follow<O: Object>(&mut self) -> Option<ApiError> {
         if self.query.poll {
             return self.poll::<O>(None).await;
@@ -288,10 +292,11 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         self.retry.handle_outcome(answer, Instant::now());
     }
 
-    /// Whether a list of Endpoints cannot replace the refused slices. Adds the cause to the reason of the refusal.
+    /// Whether a list of Endpoints cannot replace the refused slices. Adds the cause to the reason of the
+    /// refusal.
     ///
-    /// While slices are forbidden, an empty list does not prove that there are no pods: the selector may match only
-    /// slices. Addresses of the other IP family would rename all nodes.
+    /// While slices are forbidden, an empty list does not prove that there are no pods: the selector may
+    /// match only slices. Addresses of the other IP family would rename all nodes.
     fn is_inconclusive<O: Object>(&mut self, objects: &[O]) -> bool {
         let cause = match self.missing_family(objects) {
             Some(IpFamily::Ipv4) => "the endpoints have no IPv4 addresses",
@@ -310,7 +315,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         true
     }
 
-    /// Returns the IP family of the node names if Endpoints lack it. They have only the primary family of their Service.
+    /// Returns the IP family of the node names if Endpoints lack it. They have only the primary family of
+    /// their Service.
     fn missing_family<O: Object>(&self, objects: &[O]) -> Option<IpFamily> {
         (O::KIND == ObjectKind::Endpoints).then(|| self.reporter.missing_family(&self.scope(), objects))?
     }

@@ -30,12 +30,13 @@ const HEARTBEATS_MAX: usize = 10_000;
 /// Time after which the next host is tried, while the attempts with earlier hosts continue.
 const NEXT_HOST_AFTER: Duration = Duration::from_secs(1);
 
-/// Begins a transaction that the settings of the server, the database and the role do not change. `SET LOCAL` does not
-/// reach other clients of PgBouncer.
+/// Begins a transaction that the settings of the server, the database and the role do not change. `SET LOCAL`
+/// does not reach other clients of PgBouncer.
 ///
 /// - Stricter isolation fails if two nodes write at the same time.
 /// - The time limits are a little longer than that of the SDK. They end a query whose client is gone.
-/// - A commit would wait indefinitely for a synchronous standby that is down. A lost heartbeat is repeated anyway.
+/// - A commit would wait indefinitely for a synchronous standby that is down. A lost heartbeat is repeated
+///   anyway.
 /// - A policy that hides rows is an error, not an empty list.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL statement_timeout = '6s';
@@ -180,7 +181,8 @@ async fn connect_any(settings: &Settings) -> Result<(Client, Driver)> {
     }
 }
 
-/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no TLS.
+/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no
+/// TLS.
 async fn connect(
     server: &Server,
     mode: SslMode,

@@ -1,7 +1,8 @@
 //! Syntax of connection strings: <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-CONNSTRING>.
 //!
-//! The parser of the client library is not used: it refuses most parameters, and does not show which ones were set.
-//! Errors contain no part of the string, because any part can belong to a password that is not escaped.
+//! The parser of the client library is not used: it refuses most parameters, and does not show which ones
+//! were set. Errors contain no part of the string, because any part can belong to a password that is not
+//! escaped.
 
 use std::collections::BTreeMap;
 

@@ -51,7 +51,8 @@ fn help(err: &Error) -> Option<&'static str> {
     Some(help)
 }
 
-/// Returns the error of rustls among the causes. It is inside an [`io::Error`](std::io::Error), whose `source` skips it.
+/// Returns the error of rustls among the causes. It is inside an [`io::Error`](std::io::Error), whose
+/// `source` skips it.
 fn tls_error(err: &Error) -> Option<&rustls::Error> {
     iter::successors(err.source(), |&cause| cause.source()).find_map(|cause| {
         let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);

@@ -1,13 +1,15 @@
 //! Strategy `postgres`: the nodes meet in a table of a PostgreSQL database.
 //!
-//! The SDK decides when to write and to read: see [`cluster_sdk::Registry`]. `store` keeps the entries that were read,
-//! so that each list reads only the changes. `table` has the SQL, and `connection` the connection and its notifications.
+//! The SDK decides when to write and to read: see [`cluster_sdk::Registry`]. `store` keeps the entries that
+//! were read, so that each list reads only the changes. `table` has the SQL, and `connection` the connection
+//! and its notifications.
 //!
-//! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds the
-//! environment and the options, and `tls` selects the checks for the certificate of the server.
+//! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds
+//! the environment and the options, and `tls` selects the checks for the certificate of the server.
 //!
-//! All statements work in the transaction mode of PgBouncer: none is prepared, and none needs a state of the session.
-//! Only notifications need a session. If they do not arrive, the strategy reads the changes every second.
+//! All statements work in the transaction mode of PgBouncer: none is prepared, and none needs a state of the
+//! session. Only notifications need a session. If they do not arrive, the strategy reads the changes every
+//! second.
 
 mod connection;
 mod connection_string;

@@ -9,44 +9,45 @@ use crate::table::TableName;
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Options of the `postgres` strategy. The nodes meet in a table of a PostgreSQL database. If the database fails, no
-/// member changes.
+/// Options of the `postgres` strategy. The nodes meet in a table of a PostgreSQL database. If the database
+/// fails, no member changes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 #[non_exhaustive]
 pub struct PostgresConfig {
-    /// Connection string, for example `"postgres://app@db.internal/app"`, `{ env = "DATABASE_URL" }` or `{ file = PATH }`.
-    /// It has the syntax of `psql` or Ecto, and the variables `PG*` supply missing parameters. If it names several hosts,
-    /// the strategy uses the first one that accepts writes. Required.
+    /// Connection string, for example `"postgres://app@db.internal/app"`, `{ env = "DATABASE_URL" }` or
+    /// `{ file = PATH }`. It has the syntax of `psql` or Ecto, and the variables `PG*` supply missing
+    /// parameters. If it names several hosts, the strategy uses the first one that accepts writes. Required.
     pub url: Secret,
-    /// Password: a string, `{ file = PATH }` or `{ env = NAME }`. Default: the password in `url`, `PGPASSWORD`, or
-    /// `~/.pgpass`. A file is read for each connection.
+    /// Password: a string, `{ file = PATH }` or `{ env = NAME }`. Default: the password in `url`,
+    /// `PGPASSWORD`, or `~/.pgpass`. A file is read for each connection.
     pub password: Option<Secret>,
-    /// Use of TLS, as in `psql`. Only "verify-full" verifies the name of the server. It must not be weaker than the
-    /// `sslmode` in `url`. Default: the `sslmode` in `url`, `PGSSLMODE`, or "prefer".
+    /// Use of TLS, as in `psql`. Only "verify-full" verifies the name of the server. It must not be weaker
+    /// than the `sslmode` in `url`. Default: the `sslmode` in `url`, `PGSSLMODE`, or "prefer".
     pub sslmode: Option<SslMode>,
-    /// PEM file with the CA certificates for the server. Default: `sslrootcert` as in `psql`. Without that, "verify-full"
-    /// uses the CA certificates of the system.
+    /// PEM file with the CA certificates for the server. Default: `sslrootcert` as in `psql`. Without that,
+    /// "verify-full" uses the CA certificates of the system.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client certificate and its intermediate certificates. Default: `sslcert` as in `psql`.
+    /// PEM file with the client certificate and its intermediate certificates. Default: `sslcert` as in
+    /// `psql`.
     pub client_cert: Option<PathBuf>,
     /// PEM file with the private key of `client_cert`. Default: `sslkey` as in `psql`.
     pub client_key: Option<PathBuf>,
-    /// Table for the entries, as `TABLE` or `SCHEMA.TABLE`. The strategy creates the table if it does not exist. Default:
-    /// `"cluster_nodes"`, in the schema `public`.
+    /// Table for the entries, as `TABLE` or `SCHEMA.TABLE`. The strategy creates the table if it does not
+    /// exist. Default: `"cluster_nodes"`, in the schema `public`.
     #[serde(default)]
     pub table: TableName,
-    /// Name of the cluster in the table. Only nodes with the same name find each other there. Default: `cluster` of the
-    /// daemon.
+    /// Name of the cluster in the table. Only nodes with the same name find each other there. Default:
+    /// `cluster` of the daemon.
     pub cluster: Option<String>,
-    /// Time between two heartbeats of a node. A killed node is down after at most six intervals and 5 s. Use the same value
-    /// for all nodes. Default: "3s".
+    /// Time between two heartbeats of a node. A killed node is down after at most six intervals and 5 s. Use
+    /// the same value for all nodes. Default: "3s".
     #[serde(default = "heartbeat_interval")]
     pub heartbeat_interval: ConfigDuration,
-    /// Also find nodes that use `libcluster_postgres` with this `channel_name`, and be found by them. Its default there is
-    /// the cookie of the nodes, with `_` in place of characters that are not letters or digits. So it is a secret: a string,
-    /// `{ file = PATH }` or `{ env = NAME }`.
+    /// Also find nodes that use `libcluster_postgres` with this `channel_name`, and be found by them. Its
+    /// default there is the cookie of the nodes, with `_` in place of characters that are not letters or
+    /// digits. So it is a secret: a string, `{ file = PATH }` or `{ env = NAME }`.
     pub channel_name: Option<Secret>,
 }
 

@@ -1,4 +1,5 @@
-//! Meaning of the parameters of a connection: <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
+//! Meaning of the parameters of a connection:
+//! <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
 //!
 //! The options of the strategy have priority over `url`, and `url` over the environment.
 
@@ -30,7 +31,8 @@ enum Values {
     Only(&'static [&'static str]),
 }
 
-/// Parameters that take effect or restrict a connection: the keyword, its environment variable, and its values.
+/// Parameters that take effect or restrict a connection: the keyword, its environment variable, and its
+/// values.
 const PARAMETERS: [(&str, &str, Values); 35] = [
     ("host", "PGHOST", Values::Any),
     ("hostaddr", "PGHOSTADDR", Values::Any),

@@ -28,7 +28,8 @@ use crate::{
 
 /// Time between two lists if notifications do not arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Average number of nodes that search for expired entries in one interval. If all did, the load would be quadratic.
+/// Average number of nodes that search for expired entries in one interval. If all did, the load would be
+/// quadratic.
 const SWEEPS_PER_INTERVAL: f64 = 8.0;
 
 /// Strategy `postgres`.
@@ -43,8 +44,8 @@ pub struct Postgres {
     entries: BTreeMap<String, Entry>,
     /// Time of the last list, by the clock of the database.
     listed_until: Option<SystemTime>,
-    /// Number of lists that may read only changes, before one reads all entries. Only that one notices deleted rows. It
-    /// starts at the number of entries, so that the load stays linear.
+    /// Number of lists that may read only changes, before one reads all entries. Only that one notices
+    /// deleted rows. It starts at the number of entries, so that the load stays linear.
     partial_lists: usize,
     listed_at: Instant,
     /// Number of notifications before the last list.
@@ -231,8 +232,8 @@ impl Registry for Postgres {
 }
 
 impl Postgres {
-    /// Applies the rows of a list. Returns whether a notification must have arrived for one of them, and whether one is
-    /// overdue: it has expired, and no node has marked it yet.
+    /// Applies the rows of a list. Returns whether a notification must have arrived for one of them, and
+    /// whether one is overdue: it has expired, and no node has marked it yet.
     fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {
         let now = self.listed_at;
         let mut previous = if is_complete { mem::take(&mut self.entries) } else { BTreeMap::new() };

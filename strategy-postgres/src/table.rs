@@ -10,8 +10,9 @@ use cluster_sdk::{
 /// Maximum length of an identifier of PostgreSQL.
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// Name of the table, optionally with its schema: lower case letters, digits and `_`. The default schema is `public`,
-/// whatever the `search_path` of a role is: otherwise, nodes with different roles could use different tables.
+/// Name of the table, optionally with its schema: lower case letters, digits and `_`. The default schema is
+/// `public`, whatever the `search_path` of a role is: otherwise, nodes with different roles could use
+/// different tables.
 ///
 /// ```
 /// use strategy_postgres::TableName;
@@ -43,10 +44,11 @@ impl TableName {
         format!("\"{schema}\".\"{table}\"")
     }
 
-    /// Creates the table. Several nodes may do so at the same time. Default privileges allow other roles only to read
-    /// it, which backups require.
+    /// Creates the table. Several nodes may do so at the same time. Default privileges allow other roles only
+    /// to read it, which backups require.
     ///
-    /// Heartbeats change no column that has an index, so PostgreSQL updates them in place, in the free half of a page.
+    /// Heartbeats change no column that has an index, so PostgreSQL updates them in place, in the free half
+    /// of a page.
     pub(crate) fn create(&self) -> String {
         let table = self.quoted();
         format!(
@@ -79,8 +81,8 @@ impl TableName {
 
     /// Returns entries, with the current time. There is always a row, maybe without an entry.
     ///
-    /// Parameters: cluster, time of the previous list, whether to read all entries instead of the changed ones. A
-    /// transaction may end after a later one, so the changes of the last seconds are read again.
+    /// Parameters: cluster, time of the previous list, whether to read all entries instead of the changed
+    /// ones. A transaction may end after a later one, so the changes of the last seconds are read again.
     pub(crate) fn list(&self) -> String {
         let table = self.quoted();
         format!(
@@ -94,13 +96,14 @@ impl TableName {
         )
     }
 
-    /// Writes or renews an entry, and returns whether it is new. The entry of a later start of the node stays until it
-    /// ends. A node that leaves changes only its own entry.
+    /// Writes or renews an entry, and returns whether it is new. The entry of a later start of the node stays
+    /// until it ends. A node that leaves changes only its own entry.
     ///
-    /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only changes.
+    /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only
+    /// changes.
     ///
-    /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds, probability of
-    /// a sweep, failure.
+    /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds,
+    /// probability of a sweep, failure.
     pub(crate) fn announce(&self) -> String {
         let (table, channel) = (self.quoted(), self.channel());
         format!(

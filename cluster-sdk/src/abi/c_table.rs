@@ -1,7 +1,8 @@
 //! Checks the function table of a plugin that is written in C.
 //!
-//! `libcluster_table` in `include/libcluster_plugin.h` has the layout of [`PluginTable`](super::table::PluginTable)
-//! with the metadata of `abi_stable` in front of it: a bit for each function, and a pointer that is not used here.
+//! `libcluster_table` in `include/libcluster_plugin.h` has the layout of
+//! [`PluginTable`](super::table::PluginTable) with the metadata of `abi_stable` in front of it: a bit for
+//! each function, and a pointer that is not used here.
 
 #![allow(unsafe_code, reason = "reads a table that C code has written")]
 

@@ -30,7 +30,9 @@ use crate::export::{Plugin, exports_text};
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
 /// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
-/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
+/// #         Ok(View::complete([Node::try_new("a@h")?]))
+/// #     }
 /// # }
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// use cluster_sdk::host::LoadedPlugin;

@@ -42,7 +42,9 @@ use crate::{
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
 /// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
-/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
+/// #         Ok(View::complete([Node::try_new("a@h")?]))
+/// #     }
 /// # }
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// use cluster_sdk::{host::{LoadedPlugin, PluginError}, LocalNode, ExportKind};
@@ -110,8 +112,8 @@ pub struct InstanceArgs {
     pub local: LocalNode,
     /// Most verbose level of the log lines that are forwarded.
     pub log_level: LevelFilter,
-    /// Runs only a diagnosis, if [`Export::diagnoses`] is set. The instance does not connect or report. It ends with
-    /// [`ExitKind::Finished`](crate::host::ExitKind::Finished), and its reason is a JSON list of
+    /// Runs only a diagnosis, if [`Export::diagnoses`] is set. The instance does not connect or report. It
+    /// ends with [`ExitKind::Finished`](crate::host::ExitKind::Finished), and its reason is a JSON list of
     /// [`Check`](crate::Check)s.
     pub diagnose: Option<DiagnosisContext>,
 }
@@ -143,7 +145,8 @@ impl LoadedPlugin {
         match handshake.interface {
             INTERFACE_ABI_STABLE => {}
             INTERFACE_C => {
-                // SAFETY: the handshake shows that the entry was written with the C header of this major version.
+                // SAFETY: the handshake shows that the entry was written with the C header of this major
+                // version.
                 let table = unsafe { c_table::table(entry.c_table()) };
                 return Ok(Self { table: table.map_err(LoadError::NoTable)? });
             }

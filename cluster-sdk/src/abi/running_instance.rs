@@ -27,7 +27,9 @@ const DROP_CHECKS_MAX: u32 = 1_000;
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
 /// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
-/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
+/// #         Ok(View::complete([Node::try_new("a@h")?]))
+/// #     }
 /// # }
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// # use cluster_sdk::{Report, ReportError};
@@ -87,7 +89,8 @@ impl RunningInstance {
         unsafe { self.table.update()(self.instance, Bytes::new(&local)) }
     }
 
-    /// Requests the end of the instance. `exited` follows. `within` is the grace period. Only the first request has an effect.
+    /// Requests the end of the instance. `exited` follows. `within` is the grace period. Only the first
+    /// request has an effect.
     pub fn stop(&self, reason: StopReason, within: Duration) {
         let reason = match reason {
             StopReason::Leave => StopCode::LEAVE,

@@ -160,8 +160,8 @@ codes! {
         UPSERTS = 0,
         /// Nodes that have left.
         REMOVALS = 1,
-        /// Name of the part of the source that the report describes, as UTF-8. Without it, the report describes the
-        /// source.
+        /// Name of the part of the source that the report describes, as UTF-8. Without it, the report
+        /// describes the source.
         PART = 2,
     }
     /// Health of a topology, according to its strategy or connector.
@@ -248,7 +248,8 @@ pub struct HostTable {
     pub heartbeat: unsafe extern "C" fn(ctx: HostCtx),
     /// Logs a line in UTF-8.
     pub log: unsafe extern "C" fn(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes),
-    /// Begins a report. `ttl_ms` is the time to live of its nodes, or [`TTL_NONE`]. An earlier report without a commit is discarded.
+    /// Begins a report. `ttl_ms` is the time to live of its nodes, or [`TTL_NONE`]. An earlier report without
+    /// a commit is discarded.
     pub report_begin: unsafe extern "C" fn(
         ctx: HostCtx,
         kind: ReportCode,

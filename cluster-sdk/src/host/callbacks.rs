@@ -24,12 +24,15 @@ use crate::{LocalReport, ReportError};
 /// #     const NAME: &'static str = "here";
 /// #     type Config = Config;
 /// #     fn new(_: &Config) -> Result<Self> { Ok(Self) }
-/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> { Ok(View::complete([Node::try_new("a@h")?])) }
+/// #     async fn discover(&mut self, _: &Config, _: &Context) -> Result<View> {
+/// #         Ok(View::complete([Node::try_new("a@h")?]))
+/// #     }
 /// # }
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// use std::{sync::{Arc, mpsc}, time::Duration};
 ///
-/// use cluster_sdk::{tracing::level_filters::LevelFilter, LocalNode, ExportKind, Report, ReportError, StopReason};
+/// use cluster_sdk::tracing::level_filters::LevelFilter;
+/// use cluster_sdk::{LocalNode, ExportKind, Report, ReportError, StopReason};
 /// use cluster_sdk::host::{Exit, HostCallbacks, InstanceArgs, InstanceStatus, LoadedPlugin, LogRecord};
 ///
 /// struct Listener(mpsc::Sender<String>);

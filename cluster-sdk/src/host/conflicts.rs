@@ -1,4 +1,5 @@
-//! Names that several nodes of one list use. Only one of these nodes can be a member, so the topology is degraded.
+//! Names that several nodes of one list use. Only one of these nodes can be a member, so the topology is
+//! degraded.
 //!
 //! The host detects conflicts, so that they are shown for each strategy in any language, and by each command.
 
@@ -19,7 +20,8 @@ type Counts = BTreeMap<NodeName, usize>;
 pub(super) struct Conflicts(BTreeMap<Option<Arc<str>>, Counts>);
 
 impl Conflicts {
-    /// Returns the conflicts after a report. A list replaces those of its part, and a change ends that of its node.
+    /// Returns the conflicts after a report. A list replaces those of its part, and a change ends that of its
+    /// node.
     pub(super) fn after(&self, report: &Report) -> Self {
         let mut parts = self.0.clone();
         match report {

@@ -60,8 +60,8 @@ pub struct CallDecoder {
     /// which would report log lines of the host as log lines of the plugin.
     dispatch: Dispatch,
     report: Mutex<Option<Draft>>,
-    /// Last status of the instance, and the conflicts that the callbacks receive with it. The lock is held during the
-    /// callback, so that changes arrive in order.
+    /// Last status of the instance, and the conflicts that the callbacks receive with it. The lock is held
+    /// during the callback, so that changes arrive in order.
     status: Mutex<(InstanceStatus, Conflicts)>,
     connections: Mutex<Option<(u64, Vec<u8>)>>,
     generation: AtomicU64,

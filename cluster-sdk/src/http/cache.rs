@@ -34,7 +34,8 @@ impl Cache {
         self.entries.last().map(|entry| (entry.headers.clone(), entry.body.clone()))
     }
 
-    /// Caches a response that has an `ETag`. The responses that were not used for the longest time are removed.
+    /// Caches a response that has an `ETag`. The responses that were not used for the longest time are
+    /// removed.
     pub(super) fn insert(&mut self, url: &str, headers: &HeaderMap, body: &Bytes, bytes_max: u64) {
         if self.reuse(url).is_some() {
             let old = self.entries.pop();

@@ -120,7 +120,8 @@ impl HttpError {
         self.kind().is_temporary()
     }
 
-    /// Returns the delay in `Retry-After` (RFC 9110, section 10.2.3). Until then, further requests fail without being sent.
+    /// Returns the delay in `Retry-After` (RFC 9110, section 10.2.3). Until then, further requests fail
+    /// without being sent.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after
@@ -230,8 +231,8 @@ impl From<UrlError> for Failure {
     }
 }
 
-/// Returns the error of rustls in an error. It may be inside several [`io::Error`](std::io::Error)s, whose `source`
-/// skips it.
+/// Returns the error of rustls in an error. It may be inside several [`io::Error`](std::io::Error)s, whose
+/// `source` skips it.
 fn tls_error<'a>(mut err: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     while let Some(inner) = err.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
         err = inner;

@@ -46,8 +46,9 @@ impl Lines {
         Self { head, stream, buffer: BytesMut::new(), searched: 0, line_bytes_max }
     }
 
-    /// Waits for the next line, without a time limit. Returns it as the body of a response, without white space
-    /// at its end. Empty lines, which servers send as keep-alives, are skipped. Returns `None` at the end.
+    /// Waits for the next line, without a time limit. Returns it as the body of a response, without white
+    /// space at its end. Empty lines, which servers send as keep-alives, are skipped. Returns `None` at the
+    /// end.
     ///
     /// This method is cancel safe: if its future is dropped, no line is lost.
     ///

@@ -31,26 +31,27 @@ const RETRIES_MAX: u32 = 10;
 /// Maximum of `body_bytes_max`.
 const BODY_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
-/// Options of an [`HttpClient`](super::HttpClient): a table in the configuration of a plugin, or set by a program.
+/// Options of an [`HttpClient`](super::HttpClient): a table in the configuration of a plugin, or set by a
+/// program.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpOptions {
     /// Time limit of one attempt, from the DNS lookup to the last byte of the response. Default: "10s".
     pub timeout: ConfigDuration,
-    /// Number of retries if the server cannot be reached, returns 429 or 5xx, or closes the connection early. Default:
-    /// 2, at most 10.
+    /// Number of retries if the server cannot be reached, returns 429 or 5xx, or closes the connection early.
+    /// Default: 2, at most 10.
     pub retries: u32,
     /// Maximum size of a response in bytes. Default: 16777216 (16 MiB).
     pub body_bytes_max: u64,
     /// Headers of each request. A value is a string, `{ file = PATH }` or `{ env = NAME }`, for example `{
-    /// x-consul-token = { file = "/run/secrets/consul" } }`. Values are never logged, and files are read for each
-    /// request.
+    /// x-consul-token = { file = "/run/secrets/consul" } }`. Values are never logged, and files are read for
+    /// each request.
     pub headers: BTreeMap<String, Secret>,
     /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or `{ env = NAME }`.
     pub bearer: Option<Secret>,
-    /// PEM file with the CA certificates for the server. Default: those of the system. Changes take effect without a
-    /// restart.
+    /// PEM file with the CA certificates for the server. Default: those of the system. Changes take effect
+    /// without a restart.
     pub ca_file: Option<PathBuf>,
     /// PEM file with the client certificate and its intermediate certificates.
     pub client_cert: Option<PathBuf>,
@@ -97,7 +98,8 @@ impl HttpOptions {
     /// options.client_cert = Some("client.pem".into());
     /// options.retries = 100;
     /// let errors = options.errors();
-    /// assert_eq!(errors.iter().map(|error| error.path.as_str()).collect::<Vec<_>>(), ["retries", "client_key"]);
+    /// let paths: Vec<_> = errors.iter().map(|error| error.path.as_str()).collect();
+    /// assert_eq!(paths, ["retries", "client_key"]);
     /// ```
     #[must_use]
     pub fn errors(&self) -> Vec<ConfigError> {

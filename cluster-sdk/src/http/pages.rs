@@ -96,10 +96,12 @@ impl Pages {
 
     /// Returns the next page, or `None` after the last page or an error.
     ///
-    /// The pages before an error are a part of the list. Report them as [`View::partial`](crate::View::partial).
+    /// The pages before an error are a part of the list. Report them as
+    /// [`View::partial`](crate::View::partial).
     ///
     /// # Errors
-    /// [`HttpError`], also if the next page is on another server, or if there are more than [`PAGES_MAX`] pages.
+    /// [`HttpError`], also if the next page is on another server, or if there are more than [`PAGES_MAX`]
+    /// pages.
     pub async fn next(&mut self) -> Result<Option<Response>, HttpError> {
         if self.is_done {
             return Ok(None);

@@ -4,8 +4,8 @@ use std::sync::mpsc::{Sender, channel};
 
 use tokio::task::spawn_blocking;
 
-/// Stops a paused clock until this value is dropped. Otherwise, when all tasks wait for the server, tokio advances the
-/// clock to the next timer, which is the timeout of the request.
+/// Stops a paused clock until this value is dropped. Otherwise, when all tasks wait for the server, tokio
+/// advances the clock to the next timer, which is the timeout of the request.
 #[derive(Debug)]
 pub(super) struct PausedClock {
     _until_dropped: Sender<()>,

@@ -96,15 +96,16 @@ impl Request {
         self
     }
 
-    /// Marks a POST request as idempotent (RFC 9110, section 9.2.2). It is then retried, and may reuse an open
-    /// connection.
+    /// Marks a POST request as idempotent (RFC 9110, section 9.2.2). It is then retried, and may reuse an
+    /// open connection.
     pub fn repeatable(mut self) -> Self {
         self.parts.is_repeatable = true;
         self
     }
 
-    /// Caches a response that has an `ETag`, and sends the tag with the next request. If the server returns 304, the
-    /// cached response is returned with [`Response::is_unchanged`]. The cache has the size limit of one response.
+    /// Caches a response that has an `ETag`, and sends the tag with the next request. If the server returns
+    /// 304, the cached response is returned with [`Response::is_unchanged`]. The cache has the size limit of
+    /// one response.
     ///
     /// # Examples
     ///
@@ -161,8 +162,8 @@ impl Request {
         Pages::new(self.transport, self.parts, pagination)
     }
 
-    /// Requests all pages and returns the items of their lists, at a JSON pointer (RFC 6901) such as `/servers`. The pointer `""`
-    /// means that a page is a list.
+    /// Requests all pages and returns the items of their lists, at a JSON pointer (RFC 6901) such as
+    /// `/servers`. The pointer `""` means that a page is a list.
     ///
     /// # Errors
     /// [`HttpError`] if any page fails, so a returned list is complete.

@@ -123,8 +123,8 @@ impl Response {
     }
 }
 
-/// Returns the beginning of a server's error message, in one line and without secrets: some servers repeat the request.
-/// Of XML only the text is kept. HTML pages are left out.
+/// Returns the beginning of a server's error message, in one line and without secrets: some servers repeat
+/// the request. Of XML only the text is kept. HTML pages are left out.
 pub(super) fn detail(body: &[u8], secrets: &SentSecrets) -> String {
     let text = String::from_utf8_lossy(body.get(..DETAIL_BYTES_MAX).unwrap_or(body));
     // Before the text is cut: a part of a secret would not be found.

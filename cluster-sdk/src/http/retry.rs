@@ -8,8 +8,8 @@ use crate::Backoff;
 
 /// Delays between the attempts of one request.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(5) };
-/// Longest delay within one request. If the server requests a longer one, the request fails, and further requests fail
-/// until the time has passed.
+/// Longest delay within one request. If the server requests a longer one, the request fails, and further
+/// requests fail until the time has passed.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 /// Longest `Retry-After` that is respected.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(3600);
@@ -25,7 +25,8 @@ pub(super) fn delay(
     (failures <= retries && delay <= DELAY_MAX).then_some(delay)
 }
 
-/// Returns the `Retry-After` of a response. A date is compared with the date of the response, so the clocks may differ.
+/// Returns the `Retry-After` of a response. A date is compared with the date of the response, so the clocks
+/// may differ.
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).map(str::trim);
     let requested = text(header::RETRY_AFTER)?;

@@ -190,7 +190,8 @@ impl Transport {
         }
         let files = self.tls_files(url)?;
         let bytes_max = self.options.body_bytes_max;
-        // The server may close an idle connection at any time. A request that must not be sent twice uses a new one.
+        // The server may close an idle connection at any time. A request that must not be sent twice uses a
+        // new one.
         let kept = self.state().client.clone().filter(|(of, _)| request.is_repeatable && *of == files);
         if let Some((_, client)) = kept
             && let Some(copy) = message.try_clone()

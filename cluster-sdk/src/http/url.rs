@@ -39,7 +39,8 @@ pub enum UrlError {
 }
 
 impl Url {
-    /// Resolves a reference that was found at this URL (RFC 3986, section 5): an absolute URL, `/path`, `?query` or `path`.
+    /// Resolves a reference that was found at this URL (RFC 3986, section 5): an absolute URL, `/path`,
+    /// `?query` or `path`.
     ///
     /// # Errors
     /// [`UrlError`] if the result is not a valid URL.
@@ -76,7 +77,8 @@ impl Url {
         Ok(Self { url, has_secret_path: false })
     }
 
-    /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. Headers for one may be sent to the other.
+    /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. Headers for one may be sent
+    /// to the other.
     ///
     /// # Examples
     ///
@@ -108,7 +110,8 @@ impl Url {
     /// use cluster_sdk::http::Url;
     ///
     /// let url: Url = "https://api.example/nodes?page=1&zone=eu".parse()?;
-    /// assert_eq!(url.clone().with_only_query("page", "2"), "https://api.example/nodes?zone=eu&page=2".parse()?);
+    /// let second = url.clone().with_only_query("page", "2");
+    /// assert_eq!(second, "https://api.example/nodes?zone=eu&page=2".parse()?);
     /// assert_eq!(url.with_query("page", "2"), "https://api.example/nodes?page=1&zone=eu&page=2".parse()?);
     /// # Ok::<(), cluster_sdk::http::UrlError>(())
     /// ```

@@ -71,7 +71,8 @@ fn runs_the_first_executable_file_in_the_path_of_the_command() {
 fn the_error_of_a_script_without_an_interpreter_suggests_one() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("tool").display().to_string();
-    // A shell writes the file. Otherwise a process of another test could inherit the open file, and keep it busy.
+    // A shell writes the file. Otherwise a process of another test could inherit the open file, and keep it
+    // busy.
     block_on(script(r#"echo true > "$1"; chmod +x "$1""#).arg(&file).run()).unwrap();
     let error = block_on(Command::new(&[file], ENVIRONMENT).run()).unwrap_err();
     assert!(error.help().unwrap().contains("#!/bin/sh"), "{error}");

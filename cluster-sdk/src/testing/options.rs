@@ -92,7 +92,8 @@ impl TestOptions {
     ///
     /// ```
     /// # use std::time::Duration;
-    /// # use cluster_sdk::{Context, Discover, Result, View, anyhow::bail, schemars, serde, testing::TestOptions};
+    /// # use cluster_sdk::{Context, Discover, Result, View, anyhow::bail, schemars, serde};
+    /// # use cluster_sdk::testing::TestOptions;
     /// # #[derive(serde::Deserialize, schemars::JsonSchema)]
     /// # #[serde(crate = "cluster_sdk::serde")]
     /// # #[schemars(crate = "cluster_sdk::schemars")]

@@ -30,24 +30,25 @@ pub struct Exec {
 }
 
 parser_options! {
-    /// Options of the `exec` strategy, which runs a command at an interval. The command prints the nodes, as JSON or
-    /// one name per line. If it fails, prints nothing or prints an invalid list, the known nodes stay and the topology
-    /// is degraded. The reason contains the last line of its standard error. If there are no nodes, the command must
-    /// print `[]`.
+    /// Options of the `exec` strategy, which runs a command at an interval. The command prints the nodes, as
+    /// JSON or one name per line. If it fails, prints nothing or prints an invalid list, the known nodes stay
+    /// and the topology is degraded. The reason contains the last line of its standard error. If there are no
+    /// nodes, the command must print `[]`.
     pub struct ExecConfig {
-        /// Program and arguments, for example `["consul-members", "--format", "json"]`. Required. No shell is involved:
-        /// for pipes, use `["bash", "-euo", "pipefail", "-c", "…"]`.
+        /// Program and arguments, for example `["consul-members", "--format", "json"]`. Required. No shell is
+        /// involved: for pipes, use `["bash", "-euo", "pipefail", "-c", "…"]`.
         pub command: Vec<String>,
-        /// Time between the end of a run and the next run, plus or minus 10 %. Default "10s". After a failure, the next
-        /// run follows after 500 ms, and further runs wait longer.
+        /// Time between the end of a run and the next run, plus or minus 10 %. Default "10s". After a
+        /// failure, the next run follows after 500 ms, and further runs wait longer.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
-        /// Time limit of a run. After this time, the command and its child processes are killed. Default "10s".
+        /// Time limit of a run. After this time, the command and its child processes are killed. Default
+        /// "10s".
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Environment variables for the command. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, which
-        /// passes on a variable of `cluster-host`. Without this option, the command receives only common variables,
-        /// such as PATH, HOME, LANG, TZ and TMPDIR.
+        /// Environment variables for the command. Each value is a string, `{ file = PATH }` or
+        /// `{ env = NAME }`, which passes on a variable of `cluster-host`. Without this option, the command
+        /// receives only common variables, such as PATH, HOME, LANG, TZ and TMPDIR.
         #[serde(default)]
         pub env: BTreeMap<String, Secret>,
         /// Maximum size of the output in bytes. Default 16 MiB.
@@ -123,7 +124,8 @@ impl Exec {
         let command = Command::new(&config.command, environment).timeout(config.timeout.get());
         let output = command.output(usize::try_from(config.output_bytes_max).unwrap_or(usize::MAX)).await?;
         let program = config.command.first().map_or("", String::as_str);
-        // An empty output is ambiguous: if the first command of a pipe fails, the pipe prints nothing and succeeds.
+        // An empty output is ambiguous: if the first command of a pipe fails, the pipe prints nothing and
+        // succeeds.
         if output.iter().all(u8::is_ascii_whitespace) {
             return Err(Reason::new(format!("{program:?} printed nothing"))
                 .with_help("if there are no nodes, the command must print []"));

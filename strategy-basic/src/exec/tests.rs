@@ -20,8 +20,8 @@ fn process_ids(file: &Path) -> Vec<i32> {
     fs::read_to_string(file).unwrap_or_default().lines().map_while(|line| line.parse().ok()).collect()
 }
 
-/// Waits until none of these processes exists, not even as a zombie of this process. Zombies of other parents may stay
-/// longer.
+/// Waits until none of these processes exists, not even as a zombie of this process. Zombies of other parents
+/// may stay longer.
 #[track_caller]
 fn wait_for_exit(processes: &[i32]) {
     let exists = |process: &i32| {

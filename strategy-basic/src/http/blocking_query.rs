@@ -18,7 +18,8 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
 pub(super) struct BlockingQuery {
     header: String,
     wait: Duration,
-    /// Index of the last response. A failure clears the index, so that the end of the failure is detected immediately.
+    /// Index of the last response. A failure clears the index, so that the end of the failure is detected
+    /// immediately.
     index: Option<u64>,
     next_request_at: Instant,
 }

@@ -10,7 +10,8 @@ use cluster_sdk::{
 
 use crate::parser::Pointer;
 
-/// Location of the next page: `"link"`, `"/links/next"`, `{ pointer = …, query = … }` or `{ header = …, query = … }`.
+/// Location of the next page: `"link"`, `"/links/next"`, `{ pointer = …, query = … }` or
+/// `{ header = …, query = … }`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NextPage(Pagination);
 

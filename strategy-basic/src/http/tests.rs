@@ -108,7 +108,8 @@ fn keeps_a_list_that_the_server_reports_as_unchanged() {
     wait_names(&host, &["b@h"]);
 }
 
-/// If the first page fails, nothing is reported. If a later page fails, its nodes stay, and other nodes can leave.
+/// If the first page fails, nothing is reported. If a later page fails, its nodes stay, and other nodes can
+/// leave.
 #[test]
 fn joins_all_pages_into_one_list() {
     let failing = Arc::new(AtomicUsize::new(0));
@@ -147,7 +148,8 @@ fn joins_all_pages_into_one_list() {
     wait_healthy(&host);
 }
 
-/// Otherwise, the nodes of the other pages would be removed. GitLab and GitHub send `link`, and Nomad its own header.
+/// Otherwise, the nodes of the other pages would be removed. GitLab and GitHub send `link`, and Nomad its own
+/// header.
 #[test]
 fn a_first_page_is_not_the_complete_list() {
     for (header, value) in [("link", "</v1/nodes?page=2>; rel=\"next\""), ("x-nomad-nexttoken", "default.b")]
@@ -278,7 +280,8 @@ fn rejects_invalid_options() {
     check(json!({ "header": {} }), &["header: unknown key; did you mean `headers`?"]);
 }
 
-/// The interval is longer than the deadline of the test. The index falls when a server is restored from a backup.
+/// The interval is longer than the deadline of the test. The index falls when a server is restored from a
+/// backup.
 #[test]
 fn blocking_queries_follow_the_index_and_start_again_after_a_failure() {
     let requests = AtomicUsize::new(0);

@@ -122,7 +122,8 @@ pub(super) fn find<'a>(item: &'a Value, name: &str) -> Option<&'a Value> {
     values.min_by_key(|value| value.is_null() || value.as_str() == Some(""))
 }
 
-/// Returns the values of a field in which `*` stands for each item of a list. Returns `None` if a value is missing.
+/// Returns the values of a field in which `*` stands for each item of a list. Returns `None` if a value is
+/// missing.
 pub(super) fn find_all<'a>(item: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
     let (list, rest) = if name.starts_with('/') { name.split_once("/*") } else { name.split_once(".*") }
         .map_or((name, None), |(list, rest)| (list, Some(rest.trim_start_matches('.'))));

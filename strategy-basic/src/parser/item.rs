@@ -107,8 +107,8 @@ fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, Ite
     checked(&node.with_attributes(attributes))
 }
 
-/// Rejects unknown keys if no option maps the fields, because a misspelled key would have no effect. With such options,
-/// the format is defined by a third party.
+/// Rejects unknown keys if no option maps the fields, because a misspelled key would have no effect. With
+/// such options, the format is defined by a third party.
 fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
     let Mapping { pointer: _, name, addresses, port, attributes, ready } = mapping;
     let has_port_field = matches!(port, Some(Port::Field(_)));

@@ -4,8 +4,8 @@ use cluster_sdk::serde_json::Value;
 
 use super::{Mapping, ParseError, ParsedNodes, item};
 
-/// Parses one name per line. Blank lines and comments are skipped. A `#` starts a comment at the beginning of a word.
-/// One invalid line makes the complete text invalid: the text may be something other than a list.
+/// Parses one name per line. Blank lines and comments are skipped. A `#` starts a comment at the beginning of
+/// a word. One invalid line makes the complete text invalid: the text may be something other than a list.
 pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let mut found = ParsedNodes::default();
     for (index, line) in text.lines().enumerate() {

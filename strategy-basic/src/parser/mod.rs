@@ -95,7 +95,8 @@ impl ParseError {
 impl ParsedNodes {
     /// Adds the nodes of another page.
     pub(crate) fn extend(&mut self, mut page: Self) {
-        // A new node moves others to the next page, so two pages can have the same node. This is not a conflict.
+        // A new node moves others to the next page, so two pages can have the same node. This is not a
+        // conflict.
         let last: HashSet<_> = self.nodes.iter().rev().take(page.nodes.len()).collect();
         page.nodes.retain(|node| !last.contains(node));
         for (field, is_found) in page.fields {
@@ -111,9 +112,9 @@ impl ParsedNodes {
 
     /// Adds the nodes of the pages that failed: those after the last known node in the previous list.
     ///
-    /// A new node moves others to the next page, so a missing node can be on a page that failed. But if a node that
-    /// followed it is still listed, the missing node has left. If the order has changed, nothing is known, and the list
-    /// is partial.
+    /// A new node moves others to the next page, so a missing node can be on a page that failed. But if a
+    /// node that followed it is still listed, the missing node has left. If the order has changed, nothing is
+    /// known, and the list is partial.
     pub(crate) fn add_failed_pages(&mut self, previous: &Self) {
         let previous: Vec<_> = previous.nodes.iter().chain(&previous.invalid).collect();
         let positions: HashMap<_, _> =
@@ -190,8 +191,8 @@ impl ParsedNodes {
         self.nodes.is_empty() && (self.is_partial || self.item_error_count > 0)
     }
 
-    /// Converts the nodes to a discovery result. An invalid item keeps its node, and does not delay the removal of
-    /// others.
+    /// Converts the nodes to a discovery result. An invalid item keeps its node, and does not delay the
+    /// removal of others.
     pub(crate) fn into_view(self) -> View {
         let nodes = self.nodes.into_iter().chain(self.invalid);
         if self.is_partial { View::partial(nodes) } else { View::complete(nodes) }

@@ -10,8 +10,8 @@ use cluster_sdk::{
 
 use super::field::text;
 
-/// Values of a field with which a node is ready: a string, a number, a boolean, or a list of them. They are compared as
-/// text, so `200` and `"200"` are the same value.
+/// Values of a field with which a node is ready: a string, a number, a boolean, or a list of them. They are
+/// compared as text, so `200` and `"200"` are the same value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadyValues(Vec<String>);
 

@@ -130,7 +130,8 @@ fn uses_the_basename_of_the_query_or_of_the_local_node() {
     topology.wait_reason(&expected, &["the local node has no name", "set node_basename"]);
 }
 
-/// The DNS server of Kubernetes returns all pods. So does any server that has just returned more than eight records.
+/// The DNS server of Kubernetes returns all pods. So does any server that has just returned more than eight
+/// records.
 #[test]
 #[ignore = "needs knotd"]
 fn an_answer_with_eight_records_removes_nodes() {

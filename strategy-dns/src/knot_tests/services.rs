@@ -7,8 +7,8 @@ use crate::{Dns, KubernetesDnsSrv};
 
 const ZONE: &str = "cluster.local.";
 
-/// Several ports of a target are one node. The nodes have the names of libcluster, and the addresses that the server
-/// added.
+/// Several ports of a target are one node. The nodes have the names of libcluster, and the addresses that the
+/// server added.
 #[test]
 #[ignore = "needs knotd"]
 fn finds_changes_of_pods() {

@@ -18,19 +18,20 @@ use crate::{
 pub struct KubernetesDns(Poller);
 
 dns_options! {
-    /// Options of the `kubernetes_dns` strategy, the `Kubernetes.DNS` of libcluster. Each pod of a headless Service
-    /// (`clusterIP: None`) is a node with the name `application_name@ADDRESS`. No permissions in Kubernetes are
-    /// necessary. If the name cannot be looked up, the known nodes stay and the topology is degraded.
+    /// Options of the `kubernetes_dns` strategy, the `Kubernetes.DNS` of libcluster. Each pod of a headless
+    /// Service (`clusterIP: None`) is a node with the name `application_name@ADDRESS`. No permissions in
+    /// Kubernetes are necessary. If the name cannot be looked up, the known nodes stay and the topology is
+    /// degraded.
     pub struct KubernetesDnsConfig {
-        /// Name of the headless Service: "app-headless" in the namespace of the pod, "app-headless.other" in another
-        /// namespace, or the complete DNS name with a trailing dot. Required.
+        /// Name of the headless Service: "app-headless" in the namespace of the pod, "app-headless.other" in
+        /// another namespace, or the complete DNS name with a trailing dot. Required.
         pub service: Domain,
-        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@` followed
-        /// by the address of their pod. Required.
+        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@`
+        /// followed by the address of their pod. Required.
         pub application_name: Basename,
-        /// IP family to look up: "ipv4" (A records), "ipv6" (AAAA records) or "both". Default "ipv4", the only family
-        /// in libcluster. With "both", each pod of a dual-stack Service is found under two names, but its node has only
-        /// one of them.
+        /// IP family to look up: "ipv4" (A records), "ipv6" (AAAA records) or "both". Default "ipv4", the
+        /// only family in libcluster. With "both", each pod of a dual-stack Service is found under two names,
+        /// but its node has only one of them.
         #[serde(default = "default_family")]
         pub family: IpFamily,
     }

@@ -18,18 +18,19 @@ use crate::{
 pub struct KubernetesDnsSrv(Poller);
 
 dns_options! {
-    /// Options of the `kubernetes_dns_srv` strategy, the `Kubernetes.DNSSRV` of libcluster. Each pod of a `StatefulSet`
-    /// with a headless Service is a node with the name `application_name@POD.service.namespace.svc.cluster.local`. The
-    /// name stays the same if the pod gets another address. The Service needs at least one port. No permissions in
-    /// Kubernetes are necessary. If the name cannot be looked up, the known nodes stay and the topology is degraded.
+    /// Options of the `kubernetes_dns_srv` strategy, the `Kubernetes.DNSSRV` of libcluster. Each pod of a
+    /// `StatefulSet` with a headless Service is a node with the name
+    /// `application_name@POD.service.namespace.svc.cluster.local`. The name stays the same if the pod gets
+    /// another address. The Service needs at least one port. No permissions in Kubernetes are necessary. If
+    /// the name cannot be looked up, the known nodes stay and the topology is degraded.
     pub struct KubernetesDnsSrvConfig {
-        /// Name of the headless Service, which is the `serviceName` of the `StatefulSet`, for example "app-headless".
-        /// Required.
+        /// Name of the headless Service, which is the `serviceName` of the `StatefulSet`, for example
+        /// "app-headless". Required.
         pub service: Domain,
         /// Namespace of the Service, for example "prod". Required.
         pub namespace: Domain,
-        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@` followed
-        /// by the output of `hostname -f` in their pod. Required.
+        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@`
+        /// followed by the output of `hostname -f` in their pod. Required.
         pub application_name: Basename,
         /// Cluster domain. Default: the environment variable `CLUSTER_DOMAIN` as in libcluster, otherwise
         /// "cluster.local". Not in libcluster.

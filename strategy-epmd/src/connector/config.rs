@@ -17,8 +17,8 @@ const NET_TICKTIME_MIN: Duration = Duration::from_secs(4);
 
 /// Options of the connector `erlang`, which connects Erlang nodes with the Erlang distribution.
 ///
-/// With `mode = "sidecar"`, the local BEAM node opens the connections: `cluster-host` connects to it as a hidden node,
-/// and requests them. With `mode = "standalone"`, `cluster-host` is itself a hidden Erlang node.
+/// With `mode = "sidecar"`, the local BEAM node opens the connections: `cluster-host` connects to it as a
+/// hidden node, and requests them. With `mode = "standalone"`, `cluster-host` is itself a hidden Erlang node.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ErlangConfig {
@@ -26,12 +26,12 @@ pub struct ErlangConfig {
     /// "standalone": `cluster-host` itself, as the node `[node].name`. BEAM nodes are then connected with
     /// `cluster-host`, not with each other. Default "sidecar".
     pub mode: Mode,
-    /// Name of the local BEAM node (sidecar). "auto" uses the only visible node that is registered at the local epmd.
-    /// Default: `[node].name`.
+    /// Name of the local BEAM node (sidecar). "auto" uses the only visible node that is registered at the
+    /// local epmd. Default: `[node].name`.
     #[schemars(with = "Option<String>")]
     pub node: Option<NodeChoice>,
-    /// File with the cookie of the cluster. A line break at its end is ignored. The file is read again for each
-    /// connection. Default `$HOME/.erlang.cookie`.
+    /// File with the cookie of the cluster. A line break at its end is ignored. The file is read again for
+    /// each connection. Default `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
     /// Environment variable with the cookie, for example `RELEASE_COOKIE`. It replaces `cookie_file`.
     pub cookie_env: Option<String>,
@@ -42,23 +42,24 @@ pub struct ErlangConfig {
     /// "standalone"`, `cluster-host` listens at this port too.
     #[serde(deserialize_with = "port")]
     pub port: Option<u16>,
-    /// Whether to disconnect a node that still runs, but is no longer reported by any strategy (sidecar): "auto",
-    /// "always" or "never". With "auto", the node is disconnected only if this cannot affect other connections. Since
-    /// OTP 25, `prevent_overlapping_partitions` answers the loss of one connection to a running node by closing all
-    /// others. Default "auto".
+    /// Whether to disconnect a node that still runs, but is no longer reported by any strategy (sidecar):
+    /// "auto", "always" or "never". With "auto", the node is disconnected only if this cannot affect other
+    /// connections. Since OTP 25, `prevent_overlapping_partitions` answers the loss of one connection to a
+    /// running node by closing all others. Default "auto".
     pub disconnect_live: DisconnectLive,
-    /// Behaviour when `cluster-host` stops (sidecar). "keep": the connections of the BEAM node stay. "leave": the node
-    /// leaves the cluster with `global:disconnect/0`. Default "keep".
+    /// Behaviour when `cluster-host` stops (sidecar). "keep": the connections of the BEAM node stay. "leave":
+    /// the node leaves the cluster with `global:disconnect/0`. Default "keep".
     pub on_stop: OnStop,
-    /// Time without any byte after which a node closes a connection (standalone); `cluster-host` waits a quarter
-    /// longer. All nodes should have the same value. Default "60s", at least "4s". With `mode = "sidecar"`, the value
-    /// of the BEAM node is used.
+    /// Time without any byte after which a node closes a connection (standalone); `cluster-host` waits a
+    /// quarter longer. All nodes should have the same value. Default "60s", at least "4s". With
+    /// `mode = "sidecar"`, the value of the BEAM node is used.
     pub net_ticktime: ConfigDuration,
-    /// Address at which `cluster-host` accepts connections (standalone). The port is `port`, or any free one. Default:
-    /// the host part of its name if that is an IP address, otherwise all addresses.
+    /// Address at which `cluster-host` accepts connections (standalone). The port is `port`, or any free one.
+    /// Default: the host part of its name if that is an IP address, otherwise all addresses.
     #[schemars(with = "Option<String>")]
     pub listen: Option<std::net::IpAddr>,
-    /// TLS for the Erlang distribution (`-proto_dist inet_tls`). Without this option, connections are not encrypted.
+    /// TLS for the Erlang distribution (`-proto_dist inet_tls`). Without this option, connections are not
+    /// encrypted.
     pub(crate) tls: Option<TlsConfig>,
 }
 

@@ -1,5 +1,5 @@
-//! Cookie of the Erlang cluster. It permits a node to run code on all others, so it is read only when it is needed, and
-//! never printed.
+//! Cookie of the Erlang cluster. It permits a node to run code on all others, so it is read only when it is
+//! needed, and never printed.
 
 #[cfg(test)]
 mod tests;

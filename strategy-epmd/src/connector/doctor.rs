@@ -1,8 +1,9 @@
 //! Checks for `cluster-host doctor`: cookie, epmd, TCP, TLS and handshake.
 //!
-//! This process itself connects to the node as a hidden node, always with the same name ([`probe_name`]). It closes the
-//! connection after the cookies were compared. The node sees a hidden connection for a moment, which does not appear in
-//! `nodes()`, `global` and `monitor_nodes(true)`. Nothing is registered at epmd, and the local BEAM node is not used.
+//! This process itself connects to the node as a hidden node, always with the same name ([`probe_name`]). It
+//! closes the connection after the cookies were compared. The node sees a hidden connection for a moment,
+//! which does not appear in `nodes()`, `global` and `monitor_nodes(true)`. Nothing is registered at epmd, and
+//! the local BEAM node is not used.
 
 use std::{fmt, time::Duration};
 
@@ -27,7 +28,8 @@ use crate::{
 const EPMD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Number of further attempts if the node still handles another connection with this name, and the time between them.
+/// Number of further attempts if the node still handles another connection with this name, and the time
+/// between them.
 const RETRIES_MAX: usize = 4;
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Default port of epmd.

@@ -26,8 +26,8 @@ pub(super) async fn diagnose(
         cookie: cookie.reveal(),
     };
     match dialer.dial(node, hello, TIMEOUT).await {
-        // The connection is dropped immediately, because only the result matters. After `Nok`, the node still handles an
-        // earlier attempt.
+        // The connection is dropped immediately, because only the result matters. After `Nok`, the node still
+        // handles an earlier attempt.
         Ok(_) | Err(DialError::Handshake { source: HandshakeError::Nok, .. }) => None,
         Err(error) => Some(reason(&error)),
     }

@@ -1,4 +1,5 @@
-//! Mode `sidecar`: the local BEAM node has the connections, and opens and closes them at the request of `cluster-host`.
+//! Mode `sidecar`: the local BEAM node has the connections, and opens and closes them at the request of
+//! `cluster-host`.
 
 mod attach;
 mod connected_nodes;
@@ -203,8 +204,8 @@ async fn run(shared: Rc<SidecarState>) {
                 shared.handle_session(&session);
                 let reason = session.run(events).await;
                 last = Some(Rc::clone(&session));
-                // The connections of the BEAM node are not affected while it runs, so the next attempt follows
-                // immediately.
+                // The connections of the BEAM node are not affected while it runs, so the next attempt
+                // follows immediately.
                 shared.attachment.send_replace(Attachment::Attaching);
                 tracing::info!(node = %session.name(), reason, "the connection to the BEAM node has ended");
             }
@@ -213,7 +214,8 @@ async fn run(shared: Rc<SidecarState>) {
                     reported = Some(error.class());
                     shared.handle_failure(&error, last.take());
                 }
-                // A node that continues after a pause refuses one attempt, because it still handles the earlier ones.
+                // A node that continues after a pause refuses one attempt, because it still handles the
+                // earlier ones.
                 failures =
                     if was_logged == error.is_logged_by_node() { failures.saturating_add(1) } else { 1 };
                 was_logged = error.is_logged_by_node();

@@ -1,9 +1,9 @@
 //! Established connection to a node: one task reads, one task writes, and both nodes send ticks.
 //!
-//! A node that receives nothing for its `net_ticktime` closes the connection. The handshake does not contain this time.
-//! So this node sends a tick in each quarter of its own `net_ticktime`, and also answers received ticks. It does not
-//! answer a tick shortly after a write, because two instances of `cluster-host` would otherwise answer each other
-//! indefinitely.
+//! A node that receives nothing for its `net_ticktime` closes the connection. The handshake does not contain
+//! this time. So this node sends a tick in each quarter of its own `net_ticktime`, and also answers received
+//! ticks. It does not answer a tick shortly after a write, because two instances of `cluster-host` would
+//! otherwise answer each other indefinitely.
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 
@@ -34,8 +34,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 /// Default `net_ticktime` of OTP.
 pub(crate) const NET_TICKTIME: Duration = Duration::from_secs(60);
 
-/// Time without any byte after which the other node closes the connection. This node waits a quarter longer. The value
-/// can change, because that of the local BEAM node is known only after the first request.
+/// Time without any byte after which the other node closes the connection. This node waits a quarter longer.
+/// The value can change, because that of the local BEAM node is known only after the first request.
 #[derive(Debug, Clone)]
 pub(crate) struct TickTime(Rc<Cell<Duration>>);
 

@@ -39,7 +39,8 @@ pub(crate) struct DialedNode {
     pub(crate) stream: Box<dyn Stream>,
 }
 
-/// Reason why a node cannot be connected. The message is the same for each attempt that fails for the same reason.
+/// Reason why a node cannot be connected. The message is the same for each attempt that fails for the same
+/// reason.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error("{0}")]
@@ -96,9 +97,9 @@ impl Dialer {
         self.try_addresses(node, within, async |at, progress| self.connect(at, hello, progress).await).await
     }
 
-    /// Checks that the node runs: opens its port, closes the sending side, and waits until the node closes too. The
-    /// kernel accepts connections for a paused node, but does not close them. The node logs nothing, with and without
-    /// TLS.
+    /// Checks that the node runs: opens its port, closes the sending side, and waits until the node closes
+    /// too. The kernel accepts connections for a paused node, but does not close them. The node logs nothing,
+    /// with and without TLS.
     ///
     /// # Errors
     /// [`DialError`].
@@ -241,8 +242,8 @@ pub(crate) fn alive(node: &NodeName) -> &str {
     node.as_str().split_once('@').map_or("", |(alive, _)| alive)
 }
 
-/// Whether a host makes a long name. The host part of long names contains a dot or colons. Nodes with long and with
-/// short names never connect.
+/// Whether a host makes a long name. The host part of long names contains a dot or colons. Nodes with long
+/// and with short names never connect.
 pub(crate) fn is_long(host: &str) -> bool {
     host.contains(['.', ':'])
 }

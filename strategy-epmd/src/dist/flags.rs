@@ -1,4 +1,5 @@
-//! Capabilities of a node. The source is `dist.hrl`, and the bits were compared with the names in OTP 25 and 28.
+//! Capabilities of a node. The source is `dist.hrl`, and the bits were compared with the names in OTP 25 and
+//! 28.
 
 use std::fmt;
 
@@ -7,7 +8,8 @@ use std::fmt;
 pub(crate) struct Flags(pub(crate) u64);
 
 impl Flags {
-    /// The node is visible. This flag is not set here, because visible nodes are part of `global` and of the full mesh.
+    /// The node is visible. This flag is not set here, because visible nodes are part of `global` and of the
+    /// full mesh.
     pub(crate) const PUBLISHED: Self = Self(1);
     const EXTENDED_REFERENCES: Self = Self(1 << 2);
     const DIST_MONITOR: Self = Self(1 << 3);
@@ -31,8 +33,8 @@ impl Flags {
     pub(crate) const NAME_ME: Self = Self(1 << 33);
     const V4_NC: Self = Self(1 << 34);
 
-    /// Capabilities of this node: all that OTP 25 to 28 require, and monitors. Fragments, the atom cache, spawn
-    /// requests and aliases are not implemented.
+    /// Capabilities of this node: all that OTP 25 to 28 require, and monitors. Fragments, the atom cache,
+    /// spawn requests and aliases are not implemented.
     pub(crate) const OURS: Self = Self(
         Self::EXTENDED_REFERENCES.0
             | Self::DIST_MONITOR.0

@@ -1,6 +1,6 @@
-//! Frames of an established connection: a length of four bytes, followed by nothing (a tick), or by a control message
-//! with an optional payload. Each message begins with 112, because this node supports neither an atom cache nor
-//! fragments.
+//! Frames of an established connection: a length of four bytes, followed by nothing (a tick), or by a control
+//! message with an optional payload. Each message begins with 112, because this node supports neither an atom
+//! cache nor fragments.
 
 #[cfg(test)]
 mod tests;

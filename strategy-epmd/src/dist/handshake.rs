@@ -12,8 +12,8 @@ use super::{
     handshake_message::{HandshakeMessageError, MESSAGE_BYTES_MAX, Message, Status, is_equal, proof},
 };
 
-/// Beginning of a TLS alert: its type and the first byte of the version. A TLS node answers with it. As a length it
-/// would exceed the limit.
+/// Beginning of a TLS alert: its type and the first byte of the version. A TLS node answers with it. As a
+/// length it would exceed the limit.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// Creation of an unregistered node. OTP does not use this value itself.
@@ -70,7 +70,8 @@ pub(crate) enum HandshakeError {
     /// The proof of the other node is wrong.
     #[error("the node has another cookie")]
     PeerCookieMismatch,
-    /// The other node refuses this node by name, or requires a missing capability. Its log contains the reason.
+    /// The other node refuses this node by name, or requires a missing capability. Its log contains the
+    /// reason.
     #[error("the node refuses this node; its log contains the reason")]
     NotAllowed,
     /// The other node connects to this node itself, or has the same name.
@@ -104,14 +105,15 @@ pub(crate) enum HandshakeError {
 /// Decision about a node that connects to this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// The node is accepted with `ok`, `ok_simultaneous` or `alive`. After `alive`, the node reports whether its older
-    /// connection is dead.
+    /// The node is accepted with `ok`, `ok_simultaneous` or `alive`. After `alive`, the node reports whether
+    /// its older connection is dead.
     Accepted(Status),
     /// The node is refused with `nok` or `not_allowed`.
     Refused(Status),
 }
 
-/// Performs the handshake as the connecting node. `expected` is the required name of the other node, or `None` for any.
+/// Performs the handshake as the connecting node. `expected` is the required name of the other node, or
+/// `None` for any.
 ///
 /// # Errors
 /// [`HandshakeError`].

@@ -46,7 +46,8 @@ pub(crate) enum Status {
     Nok,
     /// The accepting node refuses this node.
     NotAllowed,
-    /// The accepting node already has a connection with this name. The connecting node answers whether it is dead.
+    /// The accepting node already has a connection with this name. The connecting node answers whether it is
+    /// dead.
     Alive,
     /// The accepting node assigned a name.
     Named {

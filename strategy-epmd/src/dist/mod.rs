@@ -1,11 +1,11 @@
-//! Erlang distribution protocol of a hidden node: the handshake, frames, ticks, and the control messages that a node
-//! without processes must understand.
+//! Erlang distribution protocol of a hidden node: the handshake, frames, ticks, and the control messages that
+//! a node without processes must understand.
 //!
-//! The source is "Distribution Protocol" and "External Term Format" in the ERTS user's guide (OTP 23 and newer,
-//! handshake version 6). `docs/internals/decisions.md` compares existing crates.
+//! The source is "Distribution Protocol" and "External Term Format" in the ERTS user's guide (OTP 23 and
+//! newer, handshake version 6). `docs/internals/decisions.md` compares existing crates.
 //!
-//! **Invariant:** bytes from the network never cause an allocation by a number that they contain, a recursion deeper
-//! than [`term::DEPTH_MAX`], or a panic.
+//! **Invariant:** bytes from the network never cause an allocation by a number that they contain, a recursion
+//! deeper than [`term::DEPTH_MAX`], or a panic.
 
 pub(crate) mod connection;
 pub(crate) mod control;

@@ -128,7 +128,8 @@ impl Rpc {
         self.writer.send(control, payload)
     }
 
-    /// Handles a message to the process of this node. Returns the message if it is not the response to a call.
+    /// Handles a message to the process of this node. Returns the message if it is not the response to a
+    /// call.
     pub(crate) fn handle_message(&self, payload: &Payload) -> Option<Term> {
         // An invalid message is ignored.
         let message = payload.decode().ok()?;

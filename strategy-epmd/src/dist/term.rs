@@ -1,7 +1,8 @@
 //! Erlang terms: the part of the external term format that a node needs for requests and responses.
 //!
-//! Maps, floats, funs, ports and big numbers keep their encoding, because they are only passed on. Decoding is limited
-//! by [`DEPTH_MAX`], [`TERMS_MAX`] and the size of the input. A number from the network never determines an allocation.
+//! Maps, floats, funs, ports and big numbers keep their encoding, because they are only passed on. Decoding
+//! is limited by [`DEPTH_MAX`], [`TERMS_MAX`] and the size of the input. A number from the network never
+//! determines an allocation.
 
 mod decode;
 mod encode;

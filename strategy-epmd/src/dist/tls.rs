@@ -4,8 +4,8 @@
 //! TcpStream ── connect / accept ──► TlsStream ── handshake, connection
 //! ```
 //!
-//! The messages are the same as without TLS, with one difference: **each handshake message has a length of four bytes
-//! instead of two**.
+//! The messages are the same as without TLS, with one difference: **each handshake message has a length of
+//! four bytes instead of two**.
 //!
 //! The files are read for each connection, so a rotated certificate takes effect without a restart.
 
@@ -39,19 +39,20 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 pub(crate) use self::error::TlsError;
 use self::files::Identity;
 
-/// TLS settings for connections to BEAM nodes that run with `-proto_dist inet_tls`. The options have the names of those
-/// in the `ssl_dist_optfile` of such a node. One table replaces its `client` and `server` lists.
+/// TLS settings for connections to BEAM nodes that run with `-proto_dist inet_tls`. The options have the
+/// names of those in the `ssl_dist_optfile` of such a node. One table replaces its `client` and `server`
+/// lists.
 ///
-/// The files are in PEM format, and are read again for each connection. Certificates need version 3, CA:FALSE, and the
-/// name of the node as a subject alternative name; the common name is ignored. The self-signed certificate of `openssl
-/// req -x509` is a CA certificate: use it as `cacertfile`, not as `certfile`. If a certificate has extended key usages,
-/// it needs clientAuth to open connections and serverAuth to accept them. A BEAM node does both. Revocation lists are
-/// not used.
+/// The files are in PEM format, and are read again for each connection. Certificates need version 3,
+/// CA:FALSE, and the name of the node as a subject alternative name; the common name is ignored. The
+/// self-signed certificate of `openssl req -x509` is a CA certificate: use it as `cacertfile`, not as
+/// `certfile`. If a certificate has extended key usages, it needs clientAuth to open connections and
+/// serverAuth to accept them. A BEAM node does both. Revocation lists are not used.
 ///
-/// If the host part of node names is an IP address, and all nodes verify certificates, each certificate needs both
-/// `IP:10.0.0.7` and `DNS:10.0.0.7`: `cluster-host` compares the IP entry, and a BEAM node of OTP 25 the DNS entry. In
-/// the optfile of such a node, `{server_name_indication, disable}` does not change this. If the certificates have only
-/// the DNS entry, set `server_name_indication = false` here.
+/// If the host part of node names is an IP address, and all nodes verify certificates, each certificate needs
+/// both `IP:10.0.0.7` and `DNS:10.0.0.7`: `cluster-host` compares the IP entry, and a BEAM node of OTP 25 the
+/// DNS entry. In the optfile of such a node, `{server_name_indication, disable}` does not change this. If the
+/// certificates have only the DNS entry, set `server_name_indication = false` here.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TlsConfig {
@@ -60,24 +61,26 @@ pub(crate) struct TlsConfig {
     certfile: Option<PathBuf>,
     /// Private key of the certificate, not encrypted. Default: the key in `certfile`.
     keyfile: Option<PathBuf>,
-    /// Trusted CA certificates. Required with `verify_peer`. The CA certificates of the system are never used.
+    /// Trusted CA certificates. Required with `verify_peer`. The CA certificates of the system are never
+    /// used.
     cacertfile: Option<PathBuf>,
-    /// Verification of other nodes: `verify_peer` or `verify_none`. With `verify_none`, connections are encrypted, but
-    /// an attacker on the network can impersonate a node and read and change all traffic. The cookie does not protect
-    /// the connection. Incoming connections then need no certificate, and `cacertfile` has no effect. `verify_none` is
-    /// the default of BEAM nodes up to OTP 25. Default `verify_peer`.
+    /// Verification of other nodes: `verify_peer` or `verify_none`. With `verify_none`, connections are
+    /// encrypted, but an attacker on the network can impersonate a node and read and change all traffic. The
+    /// cookie does not protect the connection. Incoming connections then need no certificate, and
+    /// `cacertfile` has no effect. `verify_none` is the default of BEAM nodes up to OTP 25. Default
+    /// `verify_peer`.
     #[serde(default)]
     verify: Verify,
-    /// Whether a node that connects to `cluster-host` must have a certificate. Default: true with `verify_peer`, while
-    /// BEAM nodes accept connections without a certificate by default.
+    /// Whether a node that connects to `cluster-host` must have a certificate. Default: true with
+    /// `verify_peer`, while BEAM nodes accept connections without a certificate by default.
     fail_if_no_peer_cert: Option<bool>,
-    /// Name that the certificate of another node must contain, instead of the host part of its node name. `false`
-    /// disables the check, like `disable` in BEAM nodes: then each node with a certificate of these CAs can impersonate
-    /// any other node.
+    /// Name that the certificate of another node must contain, instead of the host part of its node name.
+    /// `false` disables the check, like `disable` in BEAM nodes: then each node with a certificate of these
+    /// CAs can impersonate any other node.
     #[serde(default)]
     server_name_indication: ServerNameCheck,
-    /// Supported TLS versions. Default: both. A BEAM node up to OTP 25 supports only TLS 1.2, unless its optfile
-    /// contains `versions`.
+    /// Supported TLS versions. Default: both. A BEAM node up to OTP 25 supports only TLS 1.2, unless its
+    /// optfile contains `versions`.
     #[serde(default = "all_versions")]
     versions: Vec<Version>,
     /// Not supported: keys must not be encrypted.
@@ -119,11 +122,12 @@ pub(crate) enum Version {
     Tls13,
 }
 
-/// Starts TLS on a connection that this node opened. `node_host` is the host part of the name of the other node.
+/// Starts TLS on a connection that this node opened. `node_host` is the host part of the name of the other
+/// node.
 ///
-/// The caller must set a time limit: a node without TLS interprets the first bytes as a length, and waits for more.
-/// With TLS 1.3, the function returns before the other node has checked the certificate. A refusal then appears in the
-/// first read: see [`TlsConfig::explain`].
+/// The caller must set a time limit: a node without TLS interprets the first bytes as a length, and waits for
+/// more. With TLS 1.3, the function returns before the other node has checked the certificate. A refusal then
+/// appears in the first read: see [`TlsConfig::explain`].
 ///
 /// # Errors
 /// [`TlsError`]. The connection is closed.
@@ -197,7 +201,8 @@ impl TlsConfig {
         errors
     }
 
-    /// Returns a warning if users other than the owner and the group can read or change the file with the private key.
+    /// Returns a warning if users other than the owner and the group can read or change the file with the
+    /// private key.
     pub(crate) fn keyfile_exposed(&self) -> Option<Reason> {
         let (option, path) = self.key()?;
         let mode = files::mode(path)?;
@@ -212,7 +217,8 @@ impl TlsConfig {
         Some(Reason::new(message).with_help("run chmod 0400, or chmod 0440 for a group"))
     }
 
-    /// Converts an I/O error that TLS caused. The other node may refuse a certificate as late as in the first read.
+    /// Converts an I/O error that TLS caused. The other node may refuse a certificate as late as in the first
+    /// read.
     pub(crate) fn explain(&self, error: &std::io::Error) -> Option<TlsError> {
         TlsError::of_tls(error, self.cacertfile.as_deref(), self.certfile.as_deref())
     }

@@ -54,8 +54,8 @@ pub(crate) struct NodeAddress {
 
 /// Error of a request to epmd. The request changed nothing.
 ///
-/// The messages are complete, so there is no `source`. They are the same for each attempt that fails for the same
-/// reason, without local ports, times or changing addresses: a changed reason is published as an event.
+/// The messages are complete, so there is no `source`. They are the same for each attempt that fails for the
+/// same reason, without local ports, times or changing addresses: a changed reason is published as an event.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EpmdError {
     /// The host has no address, or the resolver fails.
@@ -96,8 +96,8 @@ pub(crate) enum EpmdError {
         /// Address of epmd.
         at: String,
     },
-    /// epmd closed the connection. It does this for requests that it does not permit, such as a registration from
-    /// another machine.
+    /// epmd closed the connection. It does this for requests that it does not permit, such as a registration
+    /// from another machine.
     #[error("epmd on {at} closed the connection without an answer")]
     Closed {
         /// Address of epmd.
@@ -212,7 +212,8 @@ impl EpmdClient {
         Ok(self.names_and_address(within).await?.0)
     }
 
-    /// Lists the nodes of any kind. Also returns the address of epmd, so that further requests need no name resolution.
+    /// Lists the nodes of any kind. Also returns the address of epmd, so that further requests need no name
+    /// resolution.
     pub(crate) async fn names_and_address(
         &self,
         within: Duration,
@@ -226,9 +227,9 @@ impl EpmdClient {
         Ok((value, address))
     }
 
-    /// Sends a request to each address of the host until a response is accepted. The remaining time is divided equally
-    /// between the addresses. After several failures, the most specific error is returned, so the result does not
-    /// depend on the order of the addresses.
+    /// Sends a request to each address of the host until a response is accepted. The remaining time is
+    /// divided equally between the addresses. After several failures, the most specific error is returned, so
+    /// the result does not depend on the order of the addresses.
     pub(super) async fn request<T>(
         &self,
         request: &Request<'_, T>,
@@ -315,8 +316,8 @@ impl EpmdClient {
 }
 
 impl EpmdError {
-    /// Rank of an error if several addresses were tried. A response is more specific than a timeout, and a timeout is
-    /// more specific than a missing route, which is common for IPv6.
+    /// Rank of an error if several addresses were tried. A response is more specific than a timeout, and a
+    /// timeout is more specific than a missing route, which is common for IPv6.
     fn specificity(&self) -> u8 {
         match self {
             Self::Unresolvable { .. } => 0,

@@ -11,8 +11,8 @@
 //!   121 RESULT creation (u16)               ALIVE2_RESP, of an epmd before OTP 23
 //! ```
 //!
-//! Requests begin with their length, responses do not. So each parser receives all bytes that have arrived, and returns
-//! `None` if the response is incomplete. A name is the part before the `@`.
+//! Requests begin with their length, responses do not. So each parser receives all bytes that have arrived,
+//! and returns `None` if the response is incomplete. A name is the part before the `@`.
 
 use std::fmt;
 
@@ -196,8 +196,8 @@ fn registered(bytes: &mut ByteReader<'_>) -> Result<Registered, Truncated> {
 
 /// Parses `NAMES_RESP`, which is complete when the connection has ended.
 ///
-/// Blank lines and white space around a line are ignored. An invalid line is an error: without the line, its node would
-/// be removed.
+/// Blank lines and white space around a line are ignored. An invalid line is an error: without the line, its
+/// node would be removed.
 pub(crate) fn parse_names_response(bytes: &[u8]) -> Result<Vec<NodeEntry>, EpmdMessageError> {
     let (_port_of_epmd, text) = bytes.split_first_chunk::<4>().ok_or(EpmdMessageError::Truncated)?;
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());

@@ -1,4 +1,5 @@
-//! Client for epmd, the port mapper of Erlang: a daemon on each machine that stores the ports of the local nodes.
+//! Client for epmd, the port mapper of Erlang: a daemon on each machine that stores the ports of the local
+//! nodes.
 //!
 //! ```text
 //! lookup     port of one node   ->  epmd on the host of the node   one connection per request, closed by epmd

@@ -21,8 +21,8 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// Registers a node with this port. `alive` is its name without the host. Use [`EpmdClient::local`]: epmd refuses
-    /// registrations from other machines.
+    /// Registers a node with this port. `alive` is its name without the host. Use [`EpmdClient::local`]: epmd
+    /// refuses registrations from other machines.
     pub(crate) async fn register(
         epmd: &EpmdClient,
         alive: &str,

@@ -13,19 +13,19 @@ use super::{ignored_timeout::IgnoredTimeout, name_type};
 #[derive(Debug)]
 pub struct Epmd;
 
-/// Options of the `epmd` strategy, a fixed list of node names. The connector connects to these nodes, and queries the
-/// epmd of their hosts. libcluster connects once. Here, each node is connected as soon as it runs, and again after a
-/// lost connection.
+/// Options of the `epmd` strategy, a fixed list of node names. The connector connects to these nodes, and
+/// queries the epmd of their hosts. libcluster connects once. Here, each node is connected as soon as it
+/// runs, and again after a lost connection.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct EpmdConfig {
-    /// Names of the nodes, for example `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list on all nodes; the local node
-    /// may be in it. The names must be those with which the nodes were started, and all short or all long. Required,
-    /// with at least one name. In libcluster, an empty list has no effect.
+    /// Names of the nodes, for example `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list on all nodes; the
+    /// local node may be in it. The names must be those with which the nodes were started, and all short or
+    /// all long. Required, with at least one name. In libcluster, an empty list has no effect.
     pub hosts: Vec<String>,
-    /// Has no effect. It is accepted for configs of libcluster, where it is the time between two connection attempts to
-    /// all nodes.
+    /// Has no effect. It is accepted for configs of libcluster, where it is the time between two connection
+    /// attempts to all nodes.
     #[serde(default)]
     pub timeout: Option<IgnoredTimeout>,
 }

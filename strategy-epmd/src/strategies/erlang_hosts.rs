@@ -26,8 +26,9 @@ use crate::epmd::{EpmdClient, EpmdError, default_port};
 const CONCURRENT_HOSTS_MAX: usize = 16;
 /// Time limit for all queries to one host.
 const HOST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Number of rounds in which the result is partial because a host was never reached. After a restart of this strategy,
-/// the nodes of this host may be members. A host that never answers must not have this effect indefinitely.
+/// Number of rounds in which the result is partial because a host was never reached. After a restart of this
+/// strategy, the nodes of this host may be members. A host that never answers must not have this effect
+/// indefinitely.
 const PARTIAL_ROUNDS_MAX: u32 = 12;
 /// Maximum number of errors that are reported in full.
 const REASONS_MAX: usize = 4;
@@ -36,24 +37,26 @@ const REASONS_MAX: usize = 4;
 #[derive(Debug)]
 pub struct ErlangHosts;
 
-/// Options of the `erlang_hosts` strategy, which finds the nodes that are registered at the epmd of each host in the
-/// file `.hosts.erlang`. Erlang uses this file for `net_adm:world/0`. It contains one host per line, for example
-/// `'db1.example'.` with the quotes and the dot. The file is read again in each round; libcluster reads it once. If a
-/// host does not answer, its known nodes stay. Hidden nodes and shells are ignored, as with `local_epmd`.
+/// Options of the `erlang_hosts` strategy, which finds the nodes that are registered at the epmd of each host
+/// in the file `.hosts.erlang`. Erlang uses this file for `net_adm:world/0`. It contains one host per line,
+/// for example `'db1.example'.` with the quotes and the dot. The file is read again in each round; libcluster
+/// reads it once. If a host does not answer, its known nodes stay. Hidden nodes and shells are ignored, as
+/// with `local_epmd`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct ErlangHostsConfig {
-    /// Path of the file. Default: the first `.hosts.erlang` in the current directory, in `$HOME`, and in the directory
-    /// of OTP, as in libcluster. If there is no file, the topology is degraded. Not in libcluster.
+    /// Path of the file. Default: the first `.hosts.erlang` in the current directory, in `$HOME`, and in the
+    /// directory of OTP, as in libcluster. If there is no file, the topology is degraded. Not in libcluster.
     pub file: Option<PathBuf>,
-    /// Directory of OTP, for example "/usr/lib/erlang", for the search of the file. Default: the environment variable
-    /// `ROOTDIR`, otherwise the directory of the `erl` program in `$PATH`. Not in libcluster.
+    /// Directory of OTP, for example "/usr/lib/erlang", for the search of the file. Default: the environment
+    /// variable `ROOTDIR`, otherwise the directory of the `erl` program in `$PATH`. Not in libcluster.
     pub otp_root: Option<PathBuf>,
-    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". Not in libcluster: see `timeout`.
+    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". Not in libcluster: see
+    /// `timeout`.
     pub polling_interval: ConfigDuration,
-    /// Port of epmd on all hosts. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use too,
-    /// otherwise 4369. libcluster supports only the environment variable.
+    /// Port of epmd on all hosts. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use
+    /// too, otherwise 4369. libcluster supports only the environment variable.
     pub epmd_port: Option<NonZeroU16>,
     /// Has no effect. It is accepted for configs of libcluster, where it is the time between two rounds. Use
     /// `polling_interval` instead.
@@ -152,8 +155,8 @@ async fn query_hosts(hosts: Vec<String>, port: u16, lister: &NodeLister) -> Resp
 }
 
 impl HostTable {
-    /// Handles the responses of all hosts in the file. Returns the discovery result, if any host has ever answered, and
-    /// the errors.
+    /// Handles the responses of all hosts in the file. Returns the discovery result, if any host has ever
+    /// answered, and the errors.
     fn handle_responses(&mut self, responses: Responses) -> (Option<View>, Option<String>) {
         let hosts: BTreeSet<_> = responses.keys().cloned().collect();
         self.known.retain(|host, _| hosts.contains(host));

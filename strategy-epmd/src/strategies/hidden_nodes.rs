@@ -1,7 +1,7 @@
 //! Detects hidden nodes. epmd cannot distinguish them, because hidden BEAM nodes also register as visible.
 //!
-//! In the handshake, a node sends its capabilities before any cookie is used. This module starts a handshake, and ends
-//! it at the challenge:
+//! In the handshake, a node sends its capabilities before any cookie is used. This module starts a handshake,
+//! and ends it at the challenge:
 //!
 //! ```text
 //! this node  -- N flags creation "listing-TOPOLOGY-…@host" -->  node
@@ -10,9 +10,10 @@
 //!            closed
 //! ```
 //!
-//! With OTP 25, this takes 1 ms, and the node logs nothing and sends no event. The node stores the name of this node as
-//! an atom indefinitely, so the name must always be the same. If the node assigned a name, it would create a new atom
-//! each time, and the response would lack PUBLISHED. Each node is queried once, as long as its address stays the same.
+//! With OTP 25, this takes 1 ms, and the node logs nothing and sends no event. The node stores the name of
+//! this node as an atom indefinitely, so the name must always be the same. If the node assigned a name, it
+//! would create a new atom each time, and the response would lack PUBLISHED. Each node is queried once, as
+//! long as its address stays the same.
 
 use std::{
     collections::BTreeMap,
@@ -53,7 +54,8 @@ enum QueryResult {
 }
 
 impl HiddenNodes {
-    /// Whether a node is hidden. A node that does not answer is treated as visible, so that no member is missing.
+    /// Whether a node is hidden. A node that does not answer is treated as visible, so that no member is
+    /// missing.
     pub(super) async fn is_hidden(&self, at: SocketAddr, alive: &str, query_name: &str) -> bool {
         let key = (at, alive.to_owned());
         if let Some(known) = self.lock().get(&key) {
@@ -77,8 +79,8 @@ impl HiddenNodes {
     }
 }
 
-/// Returns the name of this node for queries. It contains the topology, because a node answers only one of two queries
-/// with the same name.
+/// Returns the name of this node for queries. It contains the topology, because a node answers only one of
+/// two queries with the same name.
 pub(super) fn query_name(ctx: &Context) -> String {
     let local = ctx.local();
     let name = local.name.as_ref().map(|name| format!("listing-{}-{name}", ctx.topology()));
@@ -96,7 +98,8 @@ async fn query(at: SocketAddr, query_name: &str) -> QueryResult {
         Ok(flags) if flags.has(Flags::PUBLISHED) => QueryResult::Visible,
         Ok(_hidden) => QueryResult::Hidden,
         Err(HandshakeError::Nok) => QueryResult::Unavailable,
-        // A node that closes the connection or sends something else does not support the distribution without TLS.
+        // A node that closes the connection or sends something else does not support the distribution without
+        // TLS.
         Err(_) => QueryResult::Unsupported,
     }
 }

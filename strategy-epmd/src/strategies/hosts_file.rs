@@ -5,8 +5,8 @@
 //! db2.               % an atom that ends with a dot and white space
 //! ```
 //!
-//! The file is read like in `net_adm:host_file/0`: the first of three directories that contains it is used. But a term
-//! other than an atom is an error here, while OTP ignores it.
+//! The file is read like in `net_adm:host_file/0`: the first of three directories that contains it is used.
+//! But a term other than an atom is an error here, while OTP ignores it.
 
 use std::{
     env,
@@ -126,7 +126,8 @@ impl ErlangEnvironment {
         }
     }
 
-    /// Returns the directory of OTP: the value of `ROOTDIR`, which releases set, or the directory of the `erl` program.
+    /// Returns the directory of OTP: the value of `ROOTDIR`, which releases set, or the directory of the
+    /// `erl` program.
     fn otp_root(&self) -> Option<PathBuf> {
         if let Some(root) = self.root.as_ref().filter(|root| !root.is_empty()) {
             return Some(root.into());

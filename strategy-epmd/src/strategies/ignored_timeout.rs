@@ -8,8 +8,8 @@ use cluster_sdk::{
     serde::{Deserialize, Deserializer, de},
 };
 
-/// Value of `timeout`: a number of milliseconds, a duration such as "30s", or "infinity". It is validated, and then
-/// ignored.
+/// Value of `timeout`: a number of milliseconds, a duration such as "30s", or "infinity". It is validated,
+/// and then ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IgnoredTimeout;
 

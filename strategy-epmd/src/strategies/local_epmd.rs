@@ -23,23 +23,24 @@ pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct LocalEpmd;
 
-/// Options of the `local_epmd` strategy, which finds the nodes that are registered at the epmd of this machine.
-/// libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored, for example a
-/// `cluster-host` with `mode = "standalone"`. Remote shells and maintenance scripts of releases are ignored too, also
-/// if they are visible: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` and `app_maint_1234`.
+/// Options of the `local_epmd` strategy, which finds the nodes that are registered at the epmd of this
+/// machine. libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored,
+/// for example a `cluster-host` with `mode = "standalone"`. Remote shells and maintenance scripts of releases
+/// are ignored too, also if they are visible: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`,
+/// `maint1a2b3c4d-app` and `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct LocalEpmdConfig {
-    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". While epmd does not answer, the
-    /// time grows up to 30 s, and the known nodes stay. Not in libcluster.
+    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". While epmd does not
+    /// answer, the time grows up to 30 s, and the known nodes stay. Not in libcluster.
     pub polling_interval: ConfigDuration,
-    /// Port of epmd. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use too, otherwise 4369.
-    /// libcluster supports only the environment variable.
+    /// Port of epmd. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use too,
+    /// otherwise 4369. libcluster supports only the environment variable.
     pub epmd_port: Option<NonZeroU16>,
-    /// Host part of the node names, for example "10.0.0.7". epmd stores only the part before the `@`. All nodes of the
-    /// machine must have been started with this host. Default: the host part of the name of the local node, as in
-    /// libcluster. Required if the local node has no name in the config.
+    /// Host part of the node names, for example "10.0.0.7". epmd stores only the part before the `@`. All
+    /// nodes of the machine must have been started with this host. Default: the host part of the name of the
+    /// local node, as in libcluster. Required if the local node has no name in the config.
     pub host: Option<String>,
     /// Not an option: results that are kept between rounds.
     #[serde(skip)]

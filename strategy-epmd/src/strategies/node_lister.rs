@@ -25,8 +25,8 @@ pub(super) struct NodeLister {
 impl NodeLister {
     /// Returns the nodes at an epmd without hidden nodes and shells. `host` is the host part of their names.
     ///
-    /// A node that ends during the queries is left out. Any other error makes the complete result an error, because an
-    /// incomplete list would remove nodes.
+    /// A node that ends during the queries is left out. Any other error makes the complete result an error,
+    /// because an incomplete list would remove nodes.
     pub(super) async fn members(
         &self,
         epmd: &EpmdClient,

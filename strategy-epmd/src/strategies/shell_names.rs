@@ -6,8 +6,8 @@
 //! | `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` | `bin/app remote_console` and similar, in releases of relx, rebar3 or Distillery |
 //! | `app_maint_1234` | `nodetool` in older releases of relx |
 //!
-//! Nearly all of them are hidden nodes, and detected as such. This is not possible with TLS. The patterns are narrow,
-//! because a real node with such a name would never be found.
+//! Nearly all of them are hidden nodes, and detected as such. This is not possible with TLS. The patterns are
+//! narrow, because a real node with such a name would never be found.
 
 /// Number of digits of a hexadecimal number in such a name.
 const HEX_DIGITS: std::ops::RangeInclusive<usize> = 4..=8;

@@ -1,5 +1,5 @@
-//! HTTP middleware for requests to the API server: adds the token, limits the time and the rate, and reports the
-//! outcome.
+//! HTTP middleware for requests to the API server: adds the token, limits the time and the rate, and reports
+//! the outcome.
 
 use std::{
     future::Future,
@@ -25,8 +25,8 @@ use super::token::TokenFile;
 
 /// Time limit until the response begins. The response of a watch begins immediately.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Minimum time between the starts of two watches. Without it, a server or proxy that ends each watch immediately would
-/// be flooded.
+/// Minimum time between the starts of two watches. Without it, a server or proxy that ends each watch
+/// immediately would be flooded.
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// Middleware around an HTTP service.
@@ -109,8 +109,8 @@ where
     S::Error: Into<BoxError>,
     S::Future: Send,
 {
-    /// Sends a request without a body. If the token is refused and the file contains another one by now, sends the
-    /// request again.
+    /// Sends a request without a body. If the token is refused and the file contains another one by now,
+    /// sends the request again.
     async fn send(self, mut parts: Parts) -> Result<Response<B>, BoxError> {
         let Some(token) = self.token else {
             return send_once(self.inner, parts).await;

@@ -124,7 +124,8 @@ impl ClientConfig {
         if let Some(url) = &config.proxy_url {
             resolved.config.proxy_url = Some(url::proxy_url(url)?);
         }
-        // Only the option can disable the verification. In a kubeconfig, this setting is easily copied by accident.
+        // Only the option can disable the verification. In a kubeconfig, this setting is easily copied by
+        // accident.
         resolved.config.accept_invalid_certs = config.insecure_skip_tls_verify;
         if resolved.config.cluster_url.scheme_str() == Some("http") && !config.insecure_skip_tls_verify {
             return Err(ClientConfigError::NoTls(resolved.server()));
@@ -198,8 +199,8 @@ impl ClientConfig {
         self.config.cluster_url.to_string().trim_end_matches('/').to_owned()
     }
 
-    /// Adds TLS to a connector. The CA certificates of a service account are replaced while pods run, so they are read
-    /// for each connection. `kube` alone would read them once a minute.
+    /// Adds TLS to a connector. The CA certificates of a service account are replaced while pods run, so they
+    /// are read for each connection. `kube` alone would read them once a minute.
     fn with_tls(
         &self,
         connector: TcpConnector,
@@ -274,8 +275,8 @@ impl ClientConfig {
     }
 }
 
-/// Describes an error of a kubeconfig. For invalid YAML it returns only the line and column: the text may be a token, a
-/// key or a password.
+/// Describes an error of a kubeconfig. For invalid YAML it returns only the line and column: the text may be
+/// a token, a key or a password.
 fn kubeconfig_error(err: &KubeconfigError) -> String {
     match err {
         KubeconfigError::ReadConfig(err, _) => err.to_string(),

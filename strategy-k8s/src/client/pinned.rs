@@ -1,4 +1,5 @@
-//! Verifier for `kubernetes_trusted_peer_cert_file`: the API server must have one of the certificates in this file.
+//! Verifier for `kubernetes_trusted_peer_cert_file`: the API server must have one of the certificates in this
+//! file.
 
 use std::{io, path::Path, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Endpoints, the predecessor of EndpointSlices. They contain at most 1,000 addresses, and are deprecated since
-//! Kubernetes 1.33.
+//! Endpoints, the predecessor of EndpointSlices. They contain at most 1,000 addresses, and are deprecated
+//! since Kubernetes 1.33.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Types for the objects of the Kubernetes API. They contain only the necessary fields.
 //!
-//! The types of `k8s-openapi` have many more fields, which would be parsed and dropped for thousands of objects.
+//! The types of `k8s-openapi` have many more fields, which would be parsed and dropped for thousands of
+//! objects.
 
 mod endpoints;
 mod meta;
@@ -45,8 +46,8 @@ pub(crate) trait Object:
     /// Number of objects per page of a list. A page is in memory as JSON and as objects at the same time.
     const PAGE: u32;
 
-    /// Returns the endpoints. For a pod with both IP families, this is the address of the preferred family, by default
-    /// its primary address.
+    /// Returns the endpoints. For a pod with both IP families, this is the address of the preferred family,
+    /// by default its primary address.
     fn into_endpoints(self, prefer: Option<IpFamily>) -> Vec<Endpoint>;
 
     /// Returns the Service of the object and the IP family of its addresses, if all have the same.

@@ -103,8 +103,8 @@ impl SliceEndpoint {
     }
 }
 
-/// Returns the pod of an endpoint, and its namespace. An endpoint that was written by hand has no pod, and the
-/// namespace of its object.
+/// Returns the pod of an endpoint, and its namespace. An endpoint that was written by hand has no pod, and
+/// the namespace of its object.
 pub(super) fn pod_of(target: Option<TargetRef>, namespace: &Arc<str>) -> (Option<PodRef>, Arc<str>) {
     let Some(target) = target else {
         return (None, Arc::clone(namespace));

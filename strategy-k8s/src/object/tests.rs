@@ -37,7 +37,8 @@ fn table<O: Object>(objects: &[O], prefer: IpFamily) -> String {
     lines
 }
 
-/// Covers a Service, a headless Service with two IP families that publishes all pods, and a Service without pods.
+/// Covers a Service, a headless Service with two IP families that publishes all pods, and a Service without
+/// pods.
 #[test]
 fn reads_recorded_slices() {
     expect_test::expect![[r#"

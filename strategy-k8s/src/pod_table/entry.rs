@@ -13,8 +13,8 @@ pub(super) struct PodKey(Arc<str>);
 /// Stored information about a pod.
 #[derive(Debug, Default)]
 pub(super) struct PodEntry {
-    /// Observations, sorted by object. A vector, because most pods have one to three: a B-tree node would allocate
-    /// space for eleven.
+    /// Observations, sorted by object. A vector, because most pods have one to three: a B-tree node would
+    /// allocate space for eleven.
     pub(super) observations: Vec<(Arc<ObjectKey>, Observation)>,
     /// State that follows from the observations.
     pub(super) state: PodState,
@@ -53,8 +53,8 @@ impl PodState {
         }
     }
 
-    /// Whether a pod that changes to the state `next` has left. Its objects show this, or showed it before they stopped
-    /// to contain the pod.
+    /// Whether a pod that changes to the state `next` has left. Its objects show this, or showed it before
+    /// they stopped to contain the pod.
     pub(super) fn has_left(&self, next: &Self) -> bool {
         *next == Self::Excluded || matches!(self, Self::Node(node) if node.is_leaving() || !node.is_ready())
     }

@@ -42,7 +42,8 @@ fn names(table: &PodTable) -> Vec<String> {
     table.view(&Scope::All).nodes.iter().map(|node| node.to_node().unwrap().name().to_string()).collect()
 }
 
-/// Four slices contain ten pods 23 times. One of the Services is headless and publishes pods that are not ready.
+/// Four slices contain ten pods 23 times. One of the Services is headless and publishes pods that are not
+/// ready.
 #[test]
 fn merges_recorded_slices_into_one_node_per_pod() {
     let slices: Vec<EndpointSlice> = recorded("endpointslices-list.json");
@@ -179,7 +180,8 @@ fn an_update_contains_only_the_nodes_that_changed() {
     assert!(table.pods.is_empty() && table.names.is_empty() && table.objects.is_empty());
 }
 
-/// A pod that terminated, has ended or is not ready has left. A pod that no object contains any more is missing.
+/// A pod that terminated, has ended or is not ready has left. A pod that no object contains any more is
+/// missing.
 #[test]
 fn distinguishes_pods_that_left_from_missing_pods() {
     let check = |options: &Value, before: &Value, after: &Value, expected: &str| {
@@ -297,8 +299,8 @@ fn keeps_pods_that_are_missing_from_truncated_endpoints() {
     assert_eq!(names(&table).len(), 3);
 }
 
-/// This pod is identified by its name or its address. If the local node has another name than the options give it, the
-/// pod is ignored, and a note shows this.
+/// This pod is identified by its name or its address. If the local node has another name than the options
+/// give it, the pod is ignored, and a note shows this.
 #[test]
 fn ignores_this_pod_if_the_local_node_has_another_name() {
     let pods = slice(

@@ -23,7 +23,8 @@ use crate::{
 const INTERRUPTED_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 impl<H: ReportSink> NamespaceWatcher<H> {
-    /// Polls until the objects are refused, or until it is time to try a watch or the preferred kind of object again.
+    /// Polls until the objects are refused, or until it is time to try a watch or the preferred kind of
+    /// object again.
     pub(super) async fn poll<O: Object>(&mut self, no_watch: Option<ApiError>) -> Option<ApiError> {
         if let Some(error) = &no_watch {
             let why = reason::polling(error, rbac_resource::<O>(), self.namespace.as_deref());

@@ -8,10 +8,12 @@ use tokio::time::Instant;
 
 use crate::client::RequestOutcome;
 
-/// Backoff between attempts. The maximum is short, because an operator who fixes a problem waits for the result.
+/// Backoff between attempts. The maximum is short, because an operator who fixes a problem waits for the
+/// result.
 pub(crate) const BACKOFF: Backoff =
     Backoff { first: Duration::from_millis(100), cap: Duration::from_millis(1_500) };
-/// Backoff while the API server refuses all requests. Its maximum is longer, because all pods lack the same permission.
+/// Backoff while the API server refuses all requests. Its maximum is longer, because all pods lack the same
+/// permission.
 const REFUSAL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(30) };
 /// Maximum wait that the API server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
@@ -67,8 +69,8 @@ impl RetryState {
         self.last_list.is_none_or(|at| now.saturating_duration_since(at) >= RELIST_INTERVAL_MIN)
     }
 
-    /// Whether to check a sudden refusal or an empty list again. An API server that has just started sends such
-    /// responses until it has read its Roles and objects. Counts the response.
+    /// Whether to check a sudden refusal or an empty list again. An API server that has just started sends
+    /// such responses until it has read its Roles and objects. Counts the response.
     pub(crate) fn should_recheck(&mut self) -> bool {
         let should_recheck = self.rechecks < RECHECKS_MAX;
         self.rechecks += u32::from(should_recheck);

@@ -127,7 +127,8 @@ fn keeps_the_nodes_during_an_outage_of_minutes() {
     });
 }
 
-/// The watch continues at its last position. If the server refuses this, the objects are listed again immediately.
+/// The watch continues at its last position. If the server refuses this, the objects are listed again
+/// immediately.
 #[test]
 fn finds_the_changes_of_an_outage() {
     simulate(async || {
@@ -193,8 +194,8 @@ fn keeps_the_nodes_while_listing_is_forbidden() {
     });
 }
 
-/// Such a server refuses all requests until it has read its Roles. That is not a missing Role, and no reason to use
-/// Endpoints.
+/// Such a server refuses all requests until it has read its Roles. That is not a missing Role, and no reason
+/// to use Endpoints.
 #[test]
 fn checks_a_refusal_again_while_the_server_starts() {
     for poll in [false, true] {
@@ -230,8 +231,8 @@ fn checks_a_refusal_again_while_the_server_starts() {
     }
 }
 
-/// libcluster has such a Role. The Service is selected by its labels or by its name. EndpointSlices are used as soon as
-/// they are permitted.
+/// libcluster has such a Role. The Service is selected by its labels or by its name. EndpointSlices are used
+/// as soon as they are permitted.
 #[test]
 fn uses_endpoints_while_slices_are_forbidden() {
     for options in [json!({}), json!({ "kubernetes_selector": null, "kubernetes_service_name": "myapp" })] {
@@ -265,7 +266,8 @@ fn uses_endpoints_while_slices_are_forbidden() {
     }
 }
 
-/// With Kubernetes 1.34.3, the note still claimed that slices can be listed. The Role of libcluster may lack `watch`.
+/// With Kubernetes 1.34.3, the note still claimed that slices can be listed. The Role of libcluster may lack
+/// `watch`.
 #[test]
 fn the_note_follows_each_change_of_the_role() {
     for (poll, may_watch) in [(false, true), (false, false), (true, true)] {
@@ -333,9 +335,9 @@ fn the_note_shows_truncated_endpoints() {
     });
 }
 
-/// A label that only slices have matches no Endpoints. While slices are forbidden, this does not prove that there are
-/// no pods: the topology is `denied`, a new daemon does not report an empty cluster, and a running one keeps its
-/// members.
+/// A label that only slices have matches no Endpoints. While slices are forbidden, this does not prove that
+/// there are no pods: the topology is `denied`, a new daemon does not report an empty cluster, and a running
+/// one keeps its members.
 #[test]
 fn an_empty_list_of_endpoints_does_not_replace_forbidden_slices() {
     for poll in [false, true] {
@@ -557,7 +559,8 @@ fn joins_all_pages_into_one_view() {
     });
 }
 
-/// The view is partial until each namespace has been listed. An error in one namespace does not affect the others.
+/// The view is partial until each namespace has been listed. An error in one namespace does not affect the
+/// others.
 #[test]
 fn merges_several_namespaces() {
     simulate(async || {

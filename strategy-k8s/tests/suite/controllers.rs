@@ -1,5 +1,6 @@
-//! Tests with the controllers of Kubernetes 1.34.3, which write the EndpointSlices and Endpoints of a Deployment, and
-//! with `coredns` 1.8.4, which serves their records. No kubelet runs, so the tests set the status of the pods.
+//! Tests with the controllers of Kubernetes 1.34.3, which write the EndpointSlices and Endpoints of a
+//! Deployment, and with `coredns` 1.8.4, which serves their records. No kubelet runs, so the tests set the
+//! status of the pods.
 
 use std::{cell::Cell, fs, path::PathBuf};
 

@@ -80,8 +80,8 @@ impl TestTopology {
         }
     }
 
-    /// Waits until the topology is healthy, with a note that contains all these words, or without a note if there are
-    /// none.
+    /// Waits until the topology is healthy, with a note that contains all these words, or without a note if
+    /// there are none.
     #[track_caller]
     pub(crate) fn wait_until_healthy(&self, words: &[&str]) {
         self.wait_for_health(Health::Running, words);

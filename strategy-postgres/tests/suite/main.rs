@@ -1,4 +1,5 @@
-//! The strategy with a real PostgreSQL and PgBouncer. The outages are in `tests/postgres.rs` of the repository.
+//! The strategy with a real PostgreSQL and PgBouncer. The outages are in `tests/postgres.rs` of the
+//! repository.
 #![cfg(test)]
 
 #[expect(dead_code, reason = "the end-to-end tests use more of it")]
@@ -256,7 +257,8 @@ fn another_host_takes_over() {
     assert_eq!(second.run("SELECT name FROM cluster_nodes"), "a@h");
 }
 
-/// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks them.
+/// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks
+/// them.
 #[test]
 #[ignore = "make test-all"]
 fn an_expired_entry_is_found_when_it_is_renewed() {

@@ -123,8 +123,8 @@ impl Slice {
         endpoints.into_iter().fold(self, Self::endpoint)
     }
 
-    /// Returns the `Endpoints` that a real cluster has for the same Service: with its name and labels, but without the
-    /// label `kubernetes.io/service-name`, and without the pods that terminate.
+    /// Returns the `Endpoints` that a real cluster has for the same Service: with its name and labels, but
+    /// without the label `kubernetes.io/service-name`, and without the pods that terminate.
     #[must_use]
     pub fn to_endpoints(&self) -> Endpoints {
         let metadata = &self.0["metadata"];

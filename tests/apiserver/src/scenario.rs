@@ -69,8 +69,8 @@ impl Step {
         Self { at, is_deletion: line["watch"]["type"] == "DELETED", slice }
     }
 
-    /// Returns the slice before this step, which must be the first one. It has `pods` endpoints, and all are ready. If
-    /// the step has one more endpoint, that endpoint is new.
+    /// Returns the slice before this step, which must be the first one. It has `pods` endpoints, and all are
+    /// ready. If the step has one more endpoint, that endpoint is new.
     fn slice_before(&self, pods: usize) -> Value {
         let mut slice = self.slice.clone();
         let endpoints = slice["endpoints"].as_array_mut().expect("the slice has endpoints");

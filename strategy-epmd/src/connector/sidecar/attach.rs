@@ -70,7 +70,8 @@ pub(super) enum AttachError {
     Unnamed,
 }
 
-/// Class of a failure. Further failures of the same class are not reported, because only their details differ.
+/// Class of a failure. Further failures of the same class are not reported, because only their details
+/// differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureClass {
     /// The node does not run.
@@ -153,10 +154,10 @@ pub(super) struct AttachOptions {
 
 /// Connects to the local BEAM node.
 ///
-/// This node chooses its own name if it can: to assign one, the BEAM node loads `crypto` first, which takes ten times
-/// as long as everything else. A name is assigned only if the host part of the BEAM node's name is unknown. After a
-/// failure that the node logged, a fixed name is tried first, because each assigned name uses memory of the BEAM node
-/// indefinitely.
+/// This node chooses its own name if it can: to assign one, the BEAM node loads `crypto` first, which takes
+/// ten times as long as everything else. A name is assigned only if the host part of the BEAM node's name is
+/// unknown. After a failure that the node logged, a fixed name is tried first, because each assigned name
+/// uses memory of the BEAM node indefinitely.
 pub(super) async fn attach(
     config: &ErlangConfig,
     local: &LocalNode,
@@ -260,8 +261,8 @@ async fn find_node(
     }
 }
 
-/// Handles the messages of the BEAM node: responses and requests are answered here, events are passed to the session.
-/// The caller owns the connection.
+/// Handles the messages of the BEAM node: responses and requests are answered here, events are passed to the
+/// session. The caller owns the connection.
 async fn handle_messages(mut events: Events, rpc: Weak<Rpc>, sender: mpsc::Sender<SessionEvent>) {
     while let Some(word) = events.recv().await {
         let Some(rpc) = rpc.upgrade() else {

@@ -1,7 +1,7 @@
 //! Nodes to which the local BEAM node is connected.
 //!
-//! A hidden node is reported only if `cluster-host` requested the connection. All other hidden nodes are instances of
-//! `cluster-host`, or shells of operators.
+//! A hidden node is reported only if `cluster-host` requested the connection. All other hidden nodes are
+//! instances of `cluster-host`, or shells of operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,7 +26,8 @@ pub(super) struct NodeSettings {
 const PREVENTS_SINCE: u32 = 25;
 
 impl NodeSettings {
-    /// Reads the settings. A setting that the node does not return stays unknown. No response at all is an error.
+    /// Reads the settings. A setting that the node does not return stays unknown. No response at all is an
+    /// error.
     pub(super) async fn read(rpc: &Rpc, within: Duration) -> Result<Self, RpcError> {
         let env = |key: &str| {
             rpc.call("application", "get_env", vec![Term::atom("kernel"), Term::atom(key)], within)

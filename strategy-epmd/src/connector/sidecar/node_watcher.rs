@@ -1,7 +1,7 @@
 //! Process on the local BEAM node that reports the connected nodes and their changes.
 //!
-//! The process evaluates an expression, so no code is loaded on the BEAM node. It ends together with the connection,
-//! and never opens a new one.
+//! The process evaluates an expression, so no code is loaded on the BEAM node. It ends together with the
+//! connection, and never opens a new one.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::dist::{
     term::{Pid, Term},
 };
 
-/// Source of the process. `N` is this node, and `P` the process of this node. One process sends all messages, so they
-/// arrive in order.
+/// Source of the process. `N` is this node, and `P` the process of this node. One process sends all messages,
+/// so they arrive in order.
 const SOURCE: &str = "
 process_flag(trap_exit, true),
 erlang:monitor_node(N, true),

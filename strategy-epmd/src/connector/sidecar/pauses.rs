@@ -1,8 +1,8 @@
 //! Keeps a paused node from splitting the healthy nodes.
 //!
-//! A node that continues after a pause finds its connections closed, and reports each loss to all nodes that it is
-//! connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from each other. So two
-//! nodes are connected only if both answer, and both have had the time for their reports.
+//! A node that continues after a pause finds its connections closed, and reports each loss to all nodes that
+//! it is connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from
+//! each other. So two nodes are connected only if both answer, and both have had the time for their reports.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -34,7 +34,8 @@ impl Pauses {
         }
     }
 
-    /// Returns the time to wait before connecting a node. Both nodes have answered a probe that began at `probed`.
+    /// Returns the time to wait before connecting a node. Both nodes have answered a probe that began at
+    /// `probed`.
     pub(super) fn wait(&self, node: &NodeName, probed: Instant, now: Instant) -> Duration {
         let has_continued = self.local_continued.is_some_and(|continued| now < continued + SETTLE);
         if has_continued || self.suspects.contains(node) || now > probed + PROMPT_MAX {

@@ -1,4 +1,5 @@
-//! Node names that the local BEAM node received. It stores each name as an atom until it ends, and a full atom table ends it.
+//! Node names that the local BEAM node received. It stores each name as an atom until it ends, and a full
+//! atom table ends it.
 
 use std::{cell::RefCell, collections::BTreeSet};
 

@@ -39,7 +39,8 @@ use crate::{
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for the check that a node runs.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the request to connect a node. An unreachable node takes 7 s (`net_setuptime` of the BEAM node).
+/// Time limit for the request to connect a node. An unreachable node takes 7 s (`net_setuptime` of the BEAM
+/// node).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(9);
 /// Time without a response after which this node starts its own attempt, to find out the reason.
 const DIAGNOSIS_AFTER: Duration = Duration::from_secs(1);
@@ -62,7 +63,8 @@ pub(super) struct SessionInfo {
     pub(super) settings: NodeSettings,
     pub(super) cookie: Cookie,
     pub(super) dialer: Dialer,
-    /// Warning about a setting that an operator should fix, although everything works. `doctor` reports it too.
+    /// Warning about a setting that an operator should fix, although everything works. `doctor` reports it
+    /// too.
     pub(super) warning: Option<Reason>,
     pub(super) silence: TickTime,
 }

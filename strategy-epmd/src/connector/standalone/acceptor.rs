@@ -48,8 +48,8 @@ pub(super) async fn accept(shared: Rc<StandaloneState>, listener: TcpListener) {
                             Ok(Err(reason)) => reason,
                             Err(_elapsed) => "the handshake took too long".to_owned(),
                         };
-                        // Any program can connect to the port, so refused handshakes are counted and logged only at the
-                        // debug level.
+                        // Any program can connect to the port, so refused handshakes are counted and logged
+                        // only at the debug level.
                         shared.ctx.count("handshakes_refused", 1);
                         tracing::debug!(%address, reason = refused, "connection refused");
                     });

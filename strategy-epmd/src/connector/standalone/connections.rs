@@ -99,8 +99,8 @@ impl Connections {
         }
     }
 
-    /// Decides whether to accept a node. If two nodes connect to each other at the same time, the attempt of the node
-    /// with the greater name is used, as between BEAM nodes.
+    /// Decides whether to accept a node. If two nodes connect to each other at the same time, the attempt of
+    /// the node with the greater name is used, as between BEAM nodes.
     pub(super) fn admit(&mut self, name: &str) -> Admission {
         let Ok(node) = NodeName::try_new(name) else {
             return Admission::Refused(Status::NotAllowed);

@@ -59,8 +59,8 @@ impl StandaloneState {
         self.ctx.local_up(&LocalIdentity::new(self.name.clone(), creation.into()));
     }
 
-    /// Handles a failed registration. Existing connections are not affected, and a node that was registered before
-    /// keeps its state.
+    /// Handles a failed registration. Existing connections are not affected, and a node that was registered
+    /// before keeps its state.
     fn handle_failure(&self, error: &EpmdError) {
         let reason = Reason::from(format!("cannot register {} at epmd: {error}", self.name));
         let reason = match error {

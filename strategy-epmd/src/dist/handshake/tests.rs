@@ -142,7 +142,8 @@ async fn a_connection_that_ends_early_is_an_error() {
     }
 }
 
-/// The connecting node owns its name, so it reports an older connection as dead. The accepting node trusts the answer.
+/// The connecting node owns its name, so it reports an older connection as dead. The accepting node trusts
+/// the answer.
 #[tokio::test]
 async fn handles_an_older_connection_of_the_same_name() {
     for is_dead in [true, false] {

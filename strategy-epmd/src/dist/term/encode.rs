@@ -1,4 +1,5 @@
-//! Encoder for terms. Atoms are encoded like in OTP 26 (tags 118 and 119), which all versions since R16 can read.
+//! Encoder for terms. Atoms are encoded like in OTP 26 (tags 118 and 119), which all versions since R16 can
+//! read.
 
 use super::{Pid, Reference, Term, VERSION, tag};
 

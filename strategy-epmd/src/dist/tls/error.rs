@@ -11,7 +11,8 @@ use rustls::{
     pki_types::{InvalidDnsNameError, UnixTime, pem},
 };
 
-/// Reason why a TLS connection failed. The next attempt reads the files again, so a fix takes effect without a restart.
+/// Reason why a TLS connection failed. The next attempt reads the files again, so a fix takes effect without
+/// a restart.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum TlsError {

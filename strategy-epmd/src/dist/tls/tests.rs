@@ -73,8 +73,8 @@ fn set(mut config: Value, key: &str, value: Value) -> Value {
     config
 }
 
-/// Connects two nodes, and exchanges one byte in each direction: a client certificate is refused only in the first
-/// read.
+/// Connects two nodes, and exchanges one byte in each direction: a client certificate is refused only in the
+/// first read.
 async fn connect_both(
     client: Value,
     server: Value,

@@ -110,7 +110,8 @@ fn an_incomplete_response_needs_more_bytes() {
 fn an_incomplete_list_of_names_is_an_error() {
     let answer = recording("names-two-nodes.resp");
     let errors = (0..answer.len()).filter(|end| parse_names_response(&answer[..*end]).is_err()).count();
-    // Complete are: no line, and each line with one to five digits of the port, with or without the line break.
+    // Complete are: no line, and each line with one to five digits of the port, with or without the line
+    // break.
     assert_eq!(answer.len() - errors, 1 + 6 + 5);
     assert_eq!(parse_names_response(&answer[..3]), Err(EpmdMessageError::Truncated));
 }

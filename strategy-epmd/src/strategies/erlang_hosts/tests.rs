@@ -74,7 +74,8 @@ fn shortens_many_errors() {
     assert_eq!(reasons(6).unwrap(), "0; 1; 2; 3; and 2 more");
 }
 
-/// The file is created, changed, made invalid and corrected. The reason contains its path, and the known nodes stay.
+/// The file is created, changed, made invalid and corrected. The reason contains its path, and the known
+/// nodes stay.
 #[test]
 #[ignore = "needs erlang"]
 fn reads_the_file_again_in_each_round() {

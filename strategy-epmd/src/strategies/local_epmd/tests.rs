@@ -21,8 +21,8 @@ fn runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// Hidden nodes and shells are ignored. While epmd does not run, nothing is reported, and the topology shows the
-/// reason.
+/// Hidden nodes and shells are ignored. While epmd does not run, nothing is reported, and the topology shows
+/// the reason.
 #[test]
 #[ignore = "needs erlang"]
 fn follows_the_nodes_at_epmd() {

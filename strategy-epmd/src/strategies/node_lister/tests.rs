@@ -19,8 +19,8 @@ fn names(nodes: &[Node]) -> Vec<&str> {
     names
 }
 
-/// The real epmd has more nodes than are queried at the same time. Hidden nodes, shells and nodes with an invalid name
-/// are ignored.
+/// The real epmd has more nodes than are queried at the same time. Hidden nodes, shells and nodes with an
+/// invalid name are ignored.
 #[tokio::test]
 #[ignore = "needs erlang"]
 async fn lists_visible_nodes() {

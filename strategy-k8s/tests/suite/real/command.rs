@@ -46,8 +46,8 @@ impl Layout {
             "--bind-address=127.0.0.1".to_owned(),
             // By default the server looks for a network address, which may not exist.
             "--advertise-address=127.0.0.1".to_owned(),
-            // Otherwise the server would write this address into the Endpoints of the Service `kubernetes`, and refuse
-            // it itself.
+            // Otherwise the server would write this address into the Endpoints of the Service `kubernetes`,
+            // and refuse it itself.
             "--endpoint-reconciler-type=none".to_owned(),
             format!("--secure-port={}", self.ports.api_server),
             format!("--cert-dir={}", self.directory.display()),

@@ -10,8 +10,8 @@ use crate::{
     topology::TestTopology,
 };
 
-/// These are the permissions of libcluster. The Service is selected by its labels or by its name. A note contains the
-/// missing Role.
+/// These are the permissions of libcluster. The Service is selected by its labels or by its name. A note
+/// contains the missing Role.
 #[test]
 #[ignore = "make test-real"]
 fn uses_endpoints_if_slices_are_forbidden() {

@@ -29,7 +29,8 @@ fn reports_a_complete_list() {
     }
 }
 
-/// A new pod is reported as a change. Pods that disappear without terminating first are left out of a complete view.
+/// A new pod is reported as a change. Pods that disappear without terminating first are left out of a
+/// complete view.
 #[test]
 #[ignore = "make test-real"]
 fn reports_new_and_removed_pods() {

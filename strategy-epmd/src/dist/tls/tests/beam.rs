@@ -22,8 +22,8 @@ struct Beam {
 }
 
 impl Beam {
-    /// Starts `beam@127.0.0.1` with these TLS options for incoming and outgoing connections. The node evaluates the
-    /// expression.
+    /// Starts `beam@127.0.0.1` with these TLS options for incoming and outgoing connections. The node
+    /// evaluates the expression.
     fn start(options: &str, expression: &str) -> Self {
         require_program("erl -noshell -eval 'halt().'", "erlang-base");
         let ssl = "erl -noshell -eval 'halt(case code:which(ssl) of non_existing -> 1; _ -> 0 end).'";
@@ -124,7 +124,8 @@ async fn frame(stream: &mut TlsStream<TcpStream>) -> std::io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Issues a certificate that both nodes accept: with the IP address, and with the DNS entry that OTP 25 requires.
+/// Issues a certificate that both nodes accept: with the IP address, and with the DNS entry that OTP 25
+/// requires.
 fn issue(pki: &Pki) -> String {
     pki.issue_with("node.pem", &[HOST], |params| {
         params.subject_alt_names.push(SanType::DnsName(HOST.to_owned().try_into().unwrap()));
@@ -139,7 +140,8 @@ fn verify_peer(pki: &Pki, certfile: &str) -> String {
     )
 }
 
-/// Covers the default versions of the BEAM node, and TLS 1.3. A missing certificate and one of another CA are refused.
+/// Covers the default versions of the BEAM node, and TLS 1.3. A missing certificate and one of another CA are
+/// refused.
 #[tokio::test]
 #[ignore = "needs erlang"]
 async fn both_nodes_verify_certificates() {
