@@ -8,7 +8,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet, error::Error, time::Duration};
 
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Outcome, Reason, Result, schemars, serde};
 use serde_json::json;
 use tokio::time::timeout;
@@ -66,7 +66,7 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
             },
         },
     }))?;
-    let registry = Registry::new().with_builtin(strategy_epmd::plugin())?.with_builtin(plugin())?;
+    let registry = PluginRegistry::new().with_builtin(strategy_epmd::plugin())?.with_builtin(plugin())?;
     let host = Host::builder(config, registry).start()?;
     // Two nodes are up, and the third one has a reason why it is not.
     let members = host.handle().wait_until(|snapshot| {

@@ -8,7 +8,7 @@
 use std::{error::Error, time::Duration};
 
 use cluster_core::{Delivery, Event, EventKind, Snapshot, Subscription, TopologyName};
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -68,8 +68,8 @@ async fn print_changes(
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // This program contains the plugin. `Registry::scan("plugins".as_ref())` finds the plugins in a directory.
-    let registry = Registry::new().with_builtin(strategy_epmd::plugin())?;
+    // This program contains the plugin. `PluginRegistry::scan("plugins".as_ref())` finds the plugins in a directory.
+    let registry = PluginRegistry::new().with_builtin(strategy_epmd::plugin())?;
     // The plugins for the second configuration below.
     let mut plugins = registry.rescan();
     let host = Host::builder(config(&["a@10.0.0.2", "b@10.0.0.3"])?, registry).start()?;

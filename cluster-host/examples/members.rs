@@ -8,7 +8,7 @@
 use std::{error::Error, time::Duration};
 
 use cluster_core::{ConnectionState, NodeName, Start};
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 use serde_json::json;
 use tokio::{net::TcpListener, time::timeout};
 
@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         },
     }))?;
     // The connector `tcp` is part of `cluster-host`, and is added like any other plugin.
-    let registry = Registry::new()
+    let registry = PluginRegistry::new()
         .with_builtin(strategy_epmd::plugin())?
         .with_builtin(cluster_host::connectors::plugin())?;
     let host = Host::builder(config, registry).start()?;

@@ -7,7 +7,7 @@
 
 use std::{error::Error, time::Duration};
 
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 use cluster_sdk::{Context, Discover, Node, Result, View, schemars, serde};
 use serde_json::json;
 use tokio::time::timeout;
@@ -52,7 +52,7 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
             "shop": { "strategy": "inventory", "config": { "table": "machines" }, "connect": "none" },
         },
     }))?;
-    let registry = Registry::new().with_builtin(plugin())?;
+    let registry = PluginRegistry::new().with_builtin(plugin())?;
     let host = Host::builder(config, registry).start()?;
     let members = timeout(Duration::from_secs(30), host.wait_up(2)).await?.ok_or("the host has stopped")?;
     for member in members.up() {

@@ -5,10 +5,10 @@
 //! embed it:
 //!
 //! ```no_run
-//! use cluster_host::{Config, Host, Registry, config::ConfigErrors};
+//! use cluster_host::{Config, Host, PluginRegistry, config::ConfigErrors};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = Registry::scan("plugins".as_ref());
+//! let registry = PluginRegistry::scan("plugins".as_ref());
 //! let environment = |name: &str| std::env::var(name).ok();
 //! let loaded = Config::load("cluster.toml".as_ref(), &environment).map_err(ConfigErrors::from)?;
 //! let host = Host::builder(loaded.config, registry).start()?;
@@ -44,7 +44,7 @@ mod status;
 pub use cluster_client::{Forgotten, Hook, NodeUpdate, Preview, Topology, UpdatedNode};
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
-pub use cluster_plugin::{Registry, connectors};
+pub use cluster_plugin::{PluginRegistry, connectors};
 pub use config::Config;
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 pub use hooks::HookChanges;

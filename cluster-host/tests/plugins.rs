@@ -15,7 +15,7 @@ use std::{
 
 use clap::Parser as _;
 use cluster_host::{
-    Config, Host, Registry,
+    Config, Host, PluginRegistry,
     cli::{plugins::PluginsArgs, strategies::StrategiesArgs},
 };
 use cluster_plugin::{LockFile, inspect_and_hash};
@@ -111,7 +111,7 @@ async fn a_host_applies_the_lock_file_of_its_configuration() {
         let text = format!("{topology}[plugins]\n{plugins}\n");
         Config::parse(&directory.path().join("host.toml"), &text, &|_| None).unwrap().config
     };
-    let scan = || Registry::scan(directory.path());
+    let scan = || PluginRegistry::scan(directory.path());
     write(&directory.path().join("empty.lock"), b"format = 1\n");
     let lock = LockFile::new(&[inspect_and_hash(&directory.path().join("good.so")).unwrap()]);
     write(&directory.path().join("plugins.lock"), lock.render().unwrap().as_bytes());

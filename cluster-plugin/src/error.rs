@@ -26,7 +26,7 @@ pub enum LoadError {
     /// The plugin needs a process of its own, but the registry does not know a program for it.
     #[error(
         "{plugin}: isolation = \"process\" is not available in this program, which does not call \
-         Registry::with_plugin_process; set isolation = \"in-process\""
+         PluginRegistry::with_plugin_process; set isolation = \"in-process\""
     )]
     NoPluginProcess {
         /// The plugin.

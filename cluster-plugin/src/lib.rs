@@ -1,10 +1,10 @@
 //! The plugin system of `cluster-host`: finds, checks, loads and isolates strategies and connectors.
 //!
 //! ```text
-//! plugin directory ──▶ Registry ──find──▶ Source ──open_plugin──▶ PluginHandle ──start──▶ InstanceHandle
+//! plugin directory ──▶ PluginRegistry ──find──▶ Source ──open_plugin──▶ PluginHandle ──start──▶ InstanceHandle
 //! ```
 //!
-//! - A [`Registry`] has the built-in plugins and the checked files of a plugin directory. No code of a file runs before
+//! - A [`PluginRegistry`] has the built-in plugins and the checked files of a plugin directory. No code of a file runs before
 //!   it is opened, and each rejected file has a [`RejectReason`] and a fix.
 //! - [`open_plugin`] loads a plugin into this process, or prepares a process of its own, as an [`IsolationConfig`]
 //!   requires.
@@ -51,7 +51,7 @@ pub use inspect::{
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::open_plugin;
 pub use probe::{Discovered, Probe, ProbeResult};
-pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, Registry};
+pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
 pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
 pub use signature::{NotAKey, SignatureError, TrustedKey, sign_command, signature_path};
 pub use source::{BuiltinPlugin, Source};

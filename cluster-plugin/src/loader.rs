@@ -42,10 +42,10 @@ const RTLD_NODELETE: i32 = 0x1000;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{Registry, connectors, load};
+/// use cluster_plugin::{PluginRegistry, connectors, load};
 /// use cluster_sdk::ExportKind;
 ///
-/// let registry = Registry::new().with_builtin(connectors::plugin())?;
+/// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;
 /// let plugin = load(registry.find(ExportKind::Connector, "tcp")?)?;
 /// assert!(plugin.describe()?.iter().any(|connector| connector.name == "tcp"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())

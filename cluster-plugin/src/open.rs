@@ -5,7 +5,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::{
-    error::LoadError, handle::PluginHandle, isolation::IsolationConfig, registry::Registry, source::Source,
+    error::LoadError, handle::PluginHandle, isolation::IsolationConfig, registry::PluginRegistry,
+    source::Source,
 };
 
 /// The plugins of this project. They run in-process by default, because that needs less memory. This does not mean that
@@ -27,7 +28,7 @@ const IN_PROCESS_BY_DEFAULT: [&str; 7] = [
 /// # Errors
 /// [`LoadError`] if the plugin cannot be loaded, or if there is no program for plugin processes.
 pub fn open_plugin(
-    registry: &Registry,
+    registry: &PluginRegistry,
     source: Source<'_>,
     isolation: &IsolationConfig,
     config: &Value,
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
     use crate::{connectors, isolation::ProcessConfig};
 
-    fn open_tcp(registry: &Registry, isolation: &IsolationConfig) -> Result<String, String> {
+    fn open_tcp(registry: &PluginRegistry, isolation: &IsolationConfig) -> Result<String, String> {
         let source = registry.find(ExportKind::Connector, "tcp").unwrap();
         let plugin = open_plugin(registry, source, isolation, &Value::Null);
         plugin.map(|plugin| format!("{plugin:?}")).map_err(|error| error.to_string())
@@ -75,7 +76,7 @@ mod tests {
 
     #[test]
     fn builtin_plugins_run_in_process_by_default() {
-        let registry = Registry::new().with_builtin(connectors::plugin()).unwrap();
+        let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
         assert!(open_tcp(&registry, &IsolationConfig::ByPlugin).unwrap().starts_with("LoadedPlugin"));
         let registry = registry.with_plugin_process("/none".as_ref());
         let process = IsolationConfig::Process(ProcessConfig::default());
@@ -86,12 +87,12 @@ mod tests {
 
     #[test]
     fn a_plugin_process_needs_a_program() {
-        let registry = Registry::new().with_builtin(connectors::plugin()).unwrap();
+        let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
         let process = IsolationConfig::Process(ProcessConfig::default());
         assert_eq!(
             open_tcp(&registry, &process).unwrap_err(),
             "the built-in cluster-plugin: isolation = \"process\" is not available in this program, which does not call \
-             Registry::with_plugin_process; set isolation = \"in-process\""
+             PluginRegistry::with_plugin_process; set isolation = \"in-process\""
         );
     }
 }

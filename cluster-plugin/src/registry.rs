@@ -28,11 +28,11 @@ const REJECTED_SHOWN_MAX: usize = 3;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{Registry, connectors};
+/// use cluster_plugin::{PluginRegistry, connectors};
 /// use cluster_sdk::ExportKind;
 ///
 /// // Built-in plugins work without a plugin directory.
-/// let registry = Registry::scan("/nonexistent".as_ref()).with_builtin(connectors::plugin())?;
+/// let registry = PluginRegistry::scan("/nonexistent".as_ref()).with_builtin(connectors::plugin())?;
 /// assert!(registry.directory_error().is_some() && registry.files().is_empty());
 /// assert!(registry.find(ExportKind::Connector, "tcp").is_ok());
 /// let error = registry.find(ExportKind::Connector, "tcpp").unwrap_err();
@@ -40,7 +40,7 @@ const REJECTED_SHOWN_MAX: usize = 3;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Default)]
-pub struct Registry {
+pub struct PluginRegistry {
     directory: Option<PathBuf>,
     scan: Scan,
     builtins: Vec<BuiltinPlugin>,
@@ -74,14 +74,14 @@ pub enum LookupErrorCause {
     Ambiguous,
 }
 
-impl Registry {
-    /// Creates an empty registry. Add plugins with [`Registry::with_builtin`].
+impl PluginRegistry {
+    /// Creates an empty registry. Add plugins with [`PluginRegistry::with_builtin`].
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Checks all files `*.so` in a directory. [`Registry::directory_error`] returns the error if the directory cannot
+    /// Checks all files `*.so` in a directory. [`PluginRegistry::directory_error`] returns the error if the directory cannot
     /// be read.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {

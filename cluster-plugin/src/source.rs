@@ -24,9 +24,9 @@ pub struct BuiltinPlugin {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{Registry, connectors};
+/// use cluster_plugin::{PluginRegistry, connectors};
 ///
-/// let registry = Registry::new().with_builtin(connectors::plugin())?;
+/// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;
 /// let source = registry.sources().next().ok_or("no plugin")?;
 /// assert_eq!((source.manifest().name.as_str(), source.path()), ("cluster-plugin", None));
 /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -28,7 +28,7 @@ use benches::{
     rollout::{NAMESPACE, Rollout, SERVICE},
     wall,
 };
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 use cluster_sdk::{Report, testing::TestOptions, tracing::level_filters::LevelFilter};
 use futures_util::StreamExt as _;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -371,7 +371,7 @@ impl Lab {
 
     /// Starts a host in this process. Returns the time until all pods are up, in nanoseconds.
     async fn first_up(&self) -> Result<f64> {
-        let registry = Registry::scan(&self.scratch.path().join("plugins"));
+        let registry = PluginRegistry::scan(&self.scratch.path().join("plugins"));
         let loaded = Config::load(&self.config(Topology::Kubernetes)?, &|_name| None);
         let config = loaded.map_err(|problems| format!("{problems:?}"))?.config;
         let begin = wall();

@@ -12,7 +12,7 @@ use std::{
 };
 
 use benches::{Memory, PATIENCE, Table, pause, percentile, wall};
-use cluster_host::{Config, Host, Registry};
+use cluster_host::{Config, Host, PluginRegistry};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.
 use plugin_faulty as _;
 
@@ -83,7 +83,7 @@ impl Setup {
         );
         let invalid = |errors: Vec<_>| format!("{errors:?}");
         let loaded = Config::parse(Path::new("bench.toml"), &config, &|_| None).map_err(invalid)?;
-        let registry = Registry::scan(&self.plugins).with_plugin_process(&self.program);
+        let registry = PluginRegistry::scan(&self.plugins).with_plugin_process(&self.program);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let host = runtime.block_on(async { Host::builder(loaded.config, registry).start() })?;
         Ok(Running { runtime, host })

@@ -27,8 +27,8 @@ use cluster_core::{
     MemberTopology, NodeName, Snapshot,
 };
 use cluster_host::{
-    Counters, Forgotten, Hook, ListenAddress, Listener, NotReady, PluginUse, Ready, Registry, ReloadError,
-    Reloaded, Topology,
+    Counters, Forgotten, Hook, ListenAddress, Listener, NotReady, PluginRegistry, PluginUse, Ready,
+    ReloadError, Reloaded, Topology,
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
 };
 use rustix::{
@@ -499,7 +499,7 @@ impl Backend for Served {
     fn forget(&self, _name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {
         Box::pin(async { None })
     }
-    fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)> {
+    fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
         Box::pin(async { (Arc::default(), Vec::new()) })
     }
     fn hooks(&self) -> Vec<Hook> {

@@ -4,7 +4,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 
 use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 
 use super::counters::ApiCounters;
 use crate::{
@@ -21,7 +21,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// # Examples
 ///
 /// ```
-/// use cluster_host::{Config, Host, Registry, api::Backend, state::StateHealth};
+/// use cluster_host::{Config, Host, PluginRegistry, api::Backend, state::StateHealth};
 /// use serde_json::json;
 ///
 /// fn summary(backend: &dyn Backend) -> String {
@@ -32,7 +32,7 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let config = Config::from_json(json!({ "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, Registry::new()).start()?;
+/// let host = Host::builder(config, PluginRegistry::new()).start()?;
 /// host.wait_up(1).await.ok_or("the host has stopped")?;
 /// let backend = host.handle().clone();
 /// assert_eq!(summary(&backend), "1 members in 0 topologies");
@@ -82,7 +82,7 @@ pub trait Backend: Send + Sync + 'static {
     fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
     /// Returns the plugins as of the last start or reload, and the topologies that use them.
-    fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)>;
+    fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)>;
 
     /// Reloads the configuration and the plugins, or returns what a reload would change.
     fn reload(&self, dry_run: bool) -> BoxFuture<'_, Result<Reloaded, ReloadError>>;

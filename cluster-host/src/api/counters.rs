@@ -16,14 +16,14 @@ use tokio::sync::OwnedSemaphorePermit;
 /// # Examples
 ///
 /// ```
-/// use cluster_host::{Config, Host, Registry, Listener, api::{Backend as _, Outcome}};
+/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::{Backend as _, Outcome}};
 /// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let listener = Listener::bind(&"127.0.0.1:0".parse()?)?;
 /// let address = listener.address().to_string();
-/// let host = Host::builder(Config::default(), Registry::new()).listen(listener).start()?;
+/// let host = Host::builder(Config::default(), PluginRegistry::new()).listen(listener).start()?;
 /// let mut client = TcpStream::connect(&address).await?;
 /// let request = format!("GET /v1/nothing HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
 /// client.write_all(request.as_bytes()).await?;

@@ -32,12 +32,12 @@ const CONNECTIONS_MAX: usize = 64;
 /// ```
 /// use std::{future::pending, sync::Arc};
 ///
-/// use cluster_host::{Config, Host, Registry, Listener, api::serve_probes};
+/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::serve_probes};
 /// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let host = Host::builder(Config::default(), Registry::new()).start()?;
+/// let host = Host::builder(Config::default(), PluginRegistry::new()).start()?;
 /// let listener = Listener::bind_probes(&"127.0.0.1:0".parse()?)?;
 /// let address = listener.address().to_string();
 /// let server = tokio::spawn(serve_probes(listener, Arc::new(host.handle().clone()), pending()));

@@ -24,13 +24,13 @@ use crate::net::{Listener, ListeningSocket};
 /// ```
 /// use std::sync::Arc;
 ///
-/// use cluster_host::{Config, Host, Registry, Listener, api::{Limits, serve}};
+/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::{Limits, serve}};
 /// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream, sync::oneshot};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// // `HostBuilder::listen` uses the default limits. This server has its own.
-/// let host = Host::builder(Config::default(), Registry::new()).start()?;
+/// let host = Host::builder(Config::default(), PluginRegistry::new()).start()?;
 /// let listener = Listener::bind(&"127.0.0.1:0".parse()?)?;
 /// let address = listener.address().to_string();
 /// let limits = Limits { connections_max: 10, ..Limits::default() };

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 use cluster_core::TopologyName;
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use serde::Serialize;
 
 use super::{
@@ -99,7 +99,7 @@ pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     report(&args.config, &mut registry, format, out)
 }
 
-fn report(path: &Path, registry: &mut Registry, format: Format, out: &mut dyn Write) -> Result<ExitCode> {
+fn report(path: &Path, registry: &mut PluginRegistry, format: Format, out: &mut dyn Write) -> Result<ExitCode> {
     let checked = config::check(path, &|name| std::env::var(name).ok(), registry);
     match format {
         Format::Json => print_json(&checked, out)?,

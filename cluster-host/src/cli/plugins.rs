@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use cluster_plugin::{
-    DirectoryError, InspectedPlugin, PluginFile, PluginManifest, Registry, RejectedPlugin, TrustLevel,
+    DirectoryError, InspectedPlugin, PluginFile, PluginManifest, PluginRegistry, RejectedPlugin, TrustLevel,
     connectors,
 };
 use cluster_sdk::{ExportKind, abi::PluginEntry};
@@ -169,8 +169,8 @@ fn default_directory() -> PathBuf {
 }
 
 /// Returns the plugins of a directory and of this program. Plugin processes run this program too.
-pub(super) fn registry(directory: &Path) -> Result<Registry> {
-    let mut registry = Registry::scan(directory);
+pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
+    let mut registry = PluginRegistry::scan(directory);
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
         registry = registry.with_builtin(plugin)?;
     }
@@ -179,7 +179,7 @@ pub(super) fn registry(directory: &Path) -> Result<Registry> {
 
 impl DirectoryArgs {
     /// Returns the plugins of the directory and of this program. An unreadable directory is an error.
-    pub(super) fn scan(&self) -> Result<Registry> {
+    pub(super) fn scan(&self) -> Result<PluginRegistry> {
         let registry = registry(&self.plugins)?;
         if let Some(problem @ DirectoryError::Unreadable { .. }) = registry.directory_error() {
             bail!("{problem}");

@@ -3,7 +3,7 @@
 use std::{io::Write, process::ExitCode};
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{Registry, Source, open_plugin};
+use cluster_plugin::{PluginRegistry, Source, open_plugin};
 use cluster_sdk::ExportKind;
 
 use super::{
@@ -101,7 +101,7 @@ pub(super) fn reference(args: &ReferenceArgs, out: &mut dyn Write) -> Result<Exi
 }
 
 /// Prints the options of each strategy, or of each connector.
-fn offers(registry: &Registry, kind: ExportKind, out: &mut dyn Write) -> Result<()> {
+fn offers(registry: &PluginRegistry, kind: ExportKind, out: &mut dyn Write) -> Result<()> {
     let mut described = Vec::new();
     for source in registry.sources() {
         let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin, &serde_json::Value::Null)?;

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc};
 
 use cluster_core::NodeName;
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -76,7 +76,11 @@ struct Prepared {
 }
 
 /// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
-fn prepare(args: &RunArgs, start: Option<StartMessage>, mut registry: Registry) -> anyhow::Result<Prepared> {
+fn prepare(
+    args: &RunArgs,
+    start: Option<StartMessage>,
+    mut registry: PluginRegistry,
+) -> anyhow::Result<Prepared> {
     let (loaded, resumed) = match (start, &args.config) {
         (Some(StartMessage { config, optional, incarnation, members, update, .. }), _) => {
             (stdio::start::load(config, optional, &mut registry), Some((incarnation, members, update)))

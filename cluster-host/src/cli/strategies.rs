@@ -3,7 +3,7 @@
 use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{LookupError, LookupErrorCause, Registry, Source, open_plugin};
+use cluster_plugin::{LookupError, LookupErrorCause, PluginRegistry, Source, open_plugin};
 use cluster_sdk::ExportKind;
 use serde::Serialize;
 
@@ -77,7 +77,7 @@ pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode
     }
 }
 
-fn list(registry: &Registry, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
+fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
     let listing = Listing {
         strategies: rows(registry, ExportKind::Strategy),
         connectors: rows(registry, ExportKind::Connector),
@@ -98,7 +98,7 @@ fn list(registry: &Registry, json: bool, out: &mut dyn Write) -> Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
-fn rows(registry: &Registry, kind: ExportKind) -> Vec<OfferRow<'_>> {
+fn rows(registry: &PluginRegistry, kind: ExportKind) -> Vec<OfferRow<'_>> {
     let offers = registry.exports().into_iter().filter(|(offer, _)| offer.kind == kind);
     offers
         .map(|(offer, source)| OfferRow {
@@ -111,7 +111,7 @@ fn rows(registry: &Registry, kind: ExportKind) -> Vec<OfferRow<'_>> {
 }
 
 /// Prints the options of a strategy or a connector. If both have the same name, both are described.
-fn describe(registry: &Registry, name: &str, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
+fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
     let sources = match find(registry, name) {
         Ok(sources) => sources,
         Err(error) => {
@@ -148,7 +148,7 @@ fn describe(registry: &Registry, name: &str, json: bool, out: &mut dyn Write) ->
 }
 
 /// Returns the plugins that have a strategy or a connector with this name.
-fn find<'a>(registry: &'a Registry, name: &str) -> Result<Vec<Source<'a>>, LookupError> {
+fn find<'a>(registry: &'a PluginRegistry, name: &str) -> Result<Vec<Source<'a>>, LookupError> {
     let strategy = registry.find(ExportKind::Strategy, name);
     let connector = registry.find(ExportKind::Connector, name);
     Ok(match (strategy, connector) {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
 
 use cluster_core::TopologyName;
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path, nearest};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -98,12 +98,12 @@ impl Config {
 /// # Examples
 ///
 /// ```
-/// use cluster_host::{Registry, config};
+/// use cluster_host::{PluginRegistry, config};
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("cluster.toml");
 /// std::fs::write(&file, "[ready]\nmin_members = 'two'\n[topologies.office]\nstrategy = 'gosip'\nconnect = 'none'\n")?;
 /// // Errors of the file and errors of plugins are reported together.
-/// let errors = config::check(&file, &|_| None, &mut Registry::new()).unwrap_err();
+/// let errors = config::check(&file, &|_| None, &mut PluginRegistry::new()).unwrap_err();
 /// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(2), Some(4)]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -113,7 +113,7 @@ impl Config {
 pub fn check(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
-    registry: &mut Registry,
+    registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let mut partial = PartialConfig::read(path, env)?;
     partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
@@ -121,7 +121,10 @@ pub fn check(
 }
 
 /// Checks a configuration in JSON, as [`check`] does for a file. See [`Config::from_json`].
-pub(crate) fn check_json(value: Value, registry: &mut Registry) -> Result<LoadedConfig, Vec<Diagnostic>> {
+pub(crate) fn check_json(
+    value: Value,
+    registry: &mut PluginRegistry,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let document = Document { value, spans: SpanMap::default(), errors: Vec::new() };
     let mut partial = PartialConfig::from_document("configuration".as_ref(), document);
     partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
@@ -129,7 +132,7 @@ pub(crate) fn check_json(value: Value, registry: &mut Registry) -> Result<Loaded
 }
 
 /// Applies the `[plugins]` of a configuration to the registry, and checks the options of the plugins.
-pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut Registry) -> Vec<Diagnostic> {
+pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginRegistry) -> Vec<Diagnostic> {
     match registry.apply_config(&loaded.config.plugins) {
         Ok(()) => {
             loaded.unannounced = validate::unannounced(&loaded.config, registry);

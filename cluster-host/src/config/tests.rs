@@ -3,7 +3,7 @@ mod hooks;
 use std::{collections::HashMap, path::Path};
 
 use cluster_core::{TopologyName, membership::PrunePolicy};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
@@ -155,7 +155,7 @@ fn connects_with_erlang_by_default() {
     let loaded = parse("[topologies.a]\nstrategy = 'gossip'\n").unwrap();
     let written = parse("[topologies.a]\nstrategy = 'gossip'\nconnect = 'erlang'\n").unwrap();
     assert_eq!(loaded.config.topologies, written.config.topologies);
-    let registry = Registry::new().with_builtin(crate::connectors::plugin()).unwrap();
+    let registry = PluginRegistry::new().with_builtin(crate::connectors::plugin()).unwrap();
     let errors = lines(&validate(&loaded, &registry));
     expect![[r#"
         host.toml:2: topologies.a.strategy: no plugin has the strategy "gossip"; add its plugin to the registry

@@ -1,7 +1,7 @@
 //! Checks the options of strategies and connectors with their plugins.
 
 use cluster_core::{Reason, TopologyName};
-use cluster_plugin::{LoadError, Registry, open_plugin};
+use cluster_plugin::{LoadError, PluginRegistry, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
 
 use super::{
@@ -10,25 +10,25 @@ use super::{
 };
 
 /// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It starts no
-/// strategy and no connector. [`Registry::apply_config`] must have applied the `[plugins]` of the configuration.
+/// strategy and no connector. [`PluginRegistry::apply_config`] must have applied the `[plugins]` of the configuration.
 ///
 /// # Examples
 ///
 /// ```
-/// use cluster_host::{Config, Registry, config::{ConfigErrors, validate}, connectors};
+/// use cluster_host::{Config, PluginRegistry, config::{ConfigErrors, validate}, connectors};
 ///
 /// let text = "[topologies.office]\nstrategy = 'epmd'\nconfig = { hosts = ['a'] }\nconnect = { tcp = {} }\n";
 /// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).map_err(ConfigErrors::from)?;
-/// let registry = Registry::new().with_builtin(connectors::plugin())?.with_builtin(strategy_epmd::plugin())?;
+/// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?.with_builtin(strategy_epmd::plugin())?;
 /// let errors = validate(&loaded, &registry);
 /// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(3), Some(4)]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use]
-pub fn validate(loaded: &LoadedConfig, registry: &Registry) -> Vec<Diagnostic> {
+pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
     if registry.config() != &loaded.config.plugins {
         return vec![
-            loaded.error("plugins", "bug: [plugins] is not applied; call Registry::apply_config first"),
+            loaded.error("plugins", "bug: [plugins] is not applied; call PluginRegistry::apply_config first"),
         ];
     }
     let local = loaded.config.local_node(0);
@@ -46,7 +46,7 @@ pub fn validate(loaded: &LoadedConfig, registry: &Registry) -> Vec<Diagnostic> {
 }
 
 /// Returns the topologies whose nodes do not receive the result of `[node.check]`.
-pub(super) fn unannounced(config: &Config, registry: &Registry) -> Vec<TopologyName> {
+pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<TopologyName> {
     if config.failure_detector.is_some() || config.node.as_ref().is_none_or(|node| node.check.is_none()) {
         return Vec::new();
     }
@@ -68,7 +68,7 @@ pub(super) fn unannounced(config: &Config, registry: &Registry) -> Vec<TopologyN
 
 struct Validator<'a> {
     loaded: &'a LoadedConfig,
-    registry: &'a Registry,
+    registry: &'a PluginRegistry,
     local: &'a LocalNode,
     errors: Vec<Diagnostic>,
 }

@@ -6,7 +6,7 @@ use cluster_core::{
     Reason, TopologyName,
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
 };
-use cluster_plugin::{CodeId, LoadError, LookupError, PluginHandle, Registry, TrustError, open_plugin};
+use cluster_plugin::{CodeId, LoadError, LookupError, PluginHandle, PluginRegistry, TrustError, open_plugin};
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode,
     config::key_path,
@@ -104,7 +104,7 @@ pub(crate) struct ResolvedPlugin {
 
 /// Finds the plugins of a configuration.
 struct Resolver<'a> {
-    registry: &'a Registry,
+    registry: &'a PluginRegistry,
     local: LocalNode,
 }
 
@@ -120,7 +120,7 @@ struct PluginRef<'a> {
 
 impl DesiredState {
     /// Finds and checks the plugins of a configuration.
-    pub(crate) fn new(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
+    pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
         if registry.config() != &config.plugins {
             registry.apply_config(&config.plugins)?;
         }

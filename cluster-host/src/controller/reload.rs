@@ -15,7 +15,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{EventLog, NodeName, TopologyName};
-use cluster_plugin::{PluginFile, Registry, Source, signature_path};
+use cluster_plugin::{PluginFile, PluginRegistry, Source, signature_path};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
@@ -46,7 +46,7 @@ pub(crate) struct ConfigReloader {
 #[derive(Debug)]
 struct LastSeen {
     /// Plugins of the active configuration.
-    registry: Arc<Registry>,
+    registry: Arc<PluginRegistry>,
     /// State of the files at the last reload, even if that reload was refused.
     read: Fingerprint,
 }
@@ -113,14 +113,14 @@ struct ValidatedConfig {
 }
 
 impl ConfigReloader {
-    pub(crate) fn new(config: &Path, registry: Arc<Registry>, meters: Arc<Counters>) -> Self {
+    pub(crate) fn new(config: &Path, registry: Arc<PluginRegistry>, meters: Arc<Counters>) -> Self {
         let read = Fingerprint::new(config, &registry);
         let seen = Mutex::new(LastSeen { registry, read });
         Self { config: config.to_owned(), meters, seen, refused: watch::Sender::new(false) }
     }
 
     /// Returns the plugins of the active configuration.
-    pub(crate) async fn registry(&self) -> Arc<Registry> {
+    pub(crate) async fn registry(&self) -> Arc<PluginRegistry> {
         Arc::clone(&self.seen.lock().await.registry)
     }
 
@@ -203,8 +203,8 @@ impl ConfigReloader {
     /// Scans the plugin directory again, and checks the configuration with these plugins.
     async fn check(
         &self,
-        registry: &Arc<Registry>,
-    ) -> Result<(Registry, Result<ValidatedConfig, ReloadError>), ReloadError> {
+        registry: &Arc<PluginRegistry>,
+    ) -> Result<(PluginRegistry, Result<ValidatedConfig, ReloadError>), ReloadError> {
         let (path, registry) = (self.config.clone(), Arc::clone(registry));
         blocking(move || {
             let mut registry = registry.rescan();
@@ -220,7 +220,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     tokio::task::spawn_blocking(work).await.map_err(|error| ReloadError::Check(error.to_string()))
 }
 
-fn check(path: &Path, registry: &mut Registry) -> Result<ValidatedConfig, ReloadError> {
+fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, ReloadError> {
     let environment = |name: &str| std::env::var(name).ok();
     let loaded = config::check(path, &environment, registry).map_err(ReloadError::Problems)?;
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
@@ -229,7 +229,7 @@ fn check(path: &Path, registry: &mut Registry) -> Result<ValidatedConfig, Reload
 }
 
 /// Describes how the plugin files differ between two scans.
-fn file_changes(old: &Registry, new: &Registry) -> Vec<String> {
+fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
     let identity = |file: &PluginFile| match &file.result {
         Ok(plugin) => Ok(Source::File(plugin).code_id()),
         Err(rejected) => Err(rejected.reason.to_string()),
@@ -293,7 +293,7 @@ fn lines(problems: &[Diagnostic]) -> String {
 
 impl Fingerprint {
     /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin directory.
-    fn new(config: &Path, registry: &Registry) -> Self {
+    fn new(config: &Path, registry: &PluginRegistry) -> Self {
         let lock = registry.config().lock.as_deref();
         let signature = lock.map(signature_path);
         let files = [Some(config), lock, signature.as_deref()].into_iter().flatten().map(Path::to_owned);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::ExportKind;
 
 use super::HostHandle;
@@ -56,7 +56,7 @@ impl Backend for HostHandle {
         Box::pin(self.update_node(update))
     }
 
-    fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)> {
+    fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
         Box::pin(async move {
             let registry = match &self.reloader {
                 Some(reloader) => reloader.registry().await,

@@ -10,7 +10,7 @@ use cluster_client::NodeUpdate;
 use cluster_core::{
     Epoch, EventLog, LogOptions, Member, Membership, Snapshot, membership::MembershipOptions,
 };
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::StopReason;
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
@@ -37,7 +37,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Options of a host that has not started yet.
 ///
 /// ```
-/// use cluster_host::{Config, Host, ListenAddress, Listener, Registry};
+/// use cluster_host::{Config, Host, ListenAddress, Listener, PluginRegistry};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -46,7 +46,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// std::fs::write(&file, "cluster = \"shop\"\n")?;
 /// let loaded = Config::load(&file, &|_| None).map_err(cluster_host::config::ConfigErrors::from)?;
 /// let address = ListenAddress::parse(&format!("unix:{}/api.sock", directory.path().display()))?;
-/// let builder = Host::builder(loaded.config, Registry::new());
+/// let builder = Host::builder(loaded.config, PluginRegistry::new());
 /// let host = builder.listen(Listener::bind(&address)?).reload_from(&file).start()?;
 /// assert!(host.handle().reload().await?.changes.is_empty());
 /// host.stop().await;
@@ -56,7 +56,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct HostBuilder {
     config: Config,
-    registry: Registry,
+    registry: PluginRegistry,
     api: Option<Listener>,
     probes: Option<Listener>,
     file: Option<PathBuf>,
@@ -68,7 +68,7 @@ pub struct HostBuilder {
 }
 
 impl HostBuilder {
-    pub(super) fn new(config: Config, registry: Registry) -> Self {
+    pub(super) fn new(config: Config, registry: PluginRegistry) -> Self {
         Self {
             config,
             registry,

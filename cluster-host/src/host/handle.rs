@@ -11,7 +11,7 @@ use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 #[cfg(test)]
 use cluster_core::{Epoch, LogOptions};
 use cluster_core::{Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
@@ -32,19 +32,19 @@ const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last state.
 ///
 /// ```
-/// use cluster_host::{Config, Host, Registry};
+/// use cluster_host::{Config, Host, PluginRegistry};
 /// use serde_json::json;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let node = |attributes| json!({ "name": "app@127.0.0.1", "attributes": attributes });
 /// let config = |attributes| Config::from_json(json!({ "node": node(attributes) }));
-/// let host = Host::builder(config(json!({}))?, Registry::new()).start()?;
+/// let host = Host::builder(config(json!({}))?, PluginRegistry::new()).start()?;
 /// let handle = host.handle().clone();
 /// assert!(handle.wait_up(1).await.is_some());
 /// assert_eq!(handle.ready()?.to_string(), "ready: 1 member is up");
 ///
-/// let changes = handle.apply(config(json!({ "zone": "eu-1" }))?, &mut Registry::new()).await?;
+/// let changes = handle.apply(config(json!({ "zone": "eu-1" }))?, &mut PluginRegistry::new()).await?;
 /// assert!(changes.is_empty(), "no topology changed");
 /// let has_zone = |snapshot: &cluster_core::Snapshot| {
 ///     snapshot.up().any(|member| member.attributes.get("zone") == Some("eu-1"))
@@ -69,7 +69,7 @@ pub struct HostHandle {
     pub(super) answers_due: Instant,
     pub(super) counters: Arc<Counters>,
     /// Plugins of a host without a configuration file.
-    pub(super) registry: Arc<Registry>,
+    pub(super) registry: Arc<PluginRegistry>,
     pub(super) api_counters: Arc<ApiCounters>,
 }
 
@@ -190,12 +190,12 @@ impl HostHandle {
     /// Drains the local node, or changes its attributes.
     ///
     /// ```
-    /// use cluster_host::{Config, Host, NodeUpdate, Registry};
+    /// use cluster_host::{Config, Host, NodeUpdate, PluginRegistry};
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let config = Config::from_json(serde_json::json!({ "node": { "name": "app@127.0.0.1" } }))?;
-    /// let host = Host::builder(config, Registry::new()).start()?;
+    /// let host = Host::builder(config, PluginRegistry::new()).start()?;
     /// let updated = host.handle().update_node(NodeUpdate::attributes([("role", Some("primary"))])).await?;
     /// assert_eq!(updated.member.attributes.get("role"), Some("primary"));
     /// host.handle().update_node(NodeUpdate::draining(true)).await?;
@@ -235,7 +235,11 @@ impl HostHandle {
     ///
     /// # Errors
     /// [`ReloadError`] if a plugin cannot be used, or if a change requires a restart. Nothing has changed then.
-    pub async fn apply(&self, config: Config, registry: &mut Registry) -> Result<ConfigDiff, ReloadError> {
+    pub async fn apply(
+        &self,
+        config: Config,
+        registry: &mut PluginRegistry,
+    ) -> Result<ConfigDiff, ReloadError> {
         let desired = Arc::new(DesiredState::new(config, registry)?);
         let changes = send_command(&self.commands, |reply| Command::Apply(desired, reply)).await?;
         self.wait_published().await;
@@ -306,7 +310,7 @@ impl HostHandle {
             readiness: Arc::default(),
             answers_due: clock::now().instant,
             counters: Arc::new(Counters::new(clock::now().wall, "")),
-            registry: Arc::new(Registry::new()),
+            registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),
         }
     }

@@ -8,7 +8,7 @@ pub(crate) mod systemd;
 use std::io;
 
 use cluster_core::{Event, Snapshot, Subscription};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::StopReason;
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -21,13 +21,13 @@ pub const RETENTION_EVENTS_MAX: usize = 16_384;
 /// A running host. To stop it, call [`Host::stop`] or drop it.
 ///
 /// ```
-/// use cluster_host::{Config, Host, Registry};
+/// use cluster_host::{Config, Host, PluginRegistry};
 /// use serde_json::json;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let config = Config::from_json(json!({ "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, Registry::new()).start()?;
+/// let host = Host::builder(config, PluginRegistry::new()).start()?;
 /// let members = host.wait_up(1).await.ok_or("the host has stopped")?;
 /// assert_eq!(members.up().map(|member| member.name.as_str()).collect::<Vec<_>>(), ["app@127.0.0.1"]);
 /// assert_eq!(host.members().members.len(), 1);
@@ -46,7 +46,7 @@ pub struct Host {
 impl Host {
     /// Creates a builder for a host.
     #[must_use]
-    pub fn builder(config: Config, registry: Registry) -> HostBuilder {
+    pub fn builder(config: Config, registry: PluginRegistry) -> HostBuilder {
         HostBuilder::new(config, registry)
     }
 

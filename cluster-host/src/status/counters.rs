@@ -11,7 +11,7 @@ use std::{
 };
 
 use cluster_core::{Event, EventKind, membership::Dials};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 
 /// Maximum number of connectors with a counter of their own. Reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
@@ -134,7 +134,7 @@ impl Counters {
     }
 
     /// Counts the usable and rejected plugin files of a scan.
-    pub(crate) fn plugins(&self, registry: &Registry) {
+    pub(crate) fn plugins(&self, registry: &PluginRegistry) {
         let mut plugins = Plugins::default();
         for file in registry.files() {
             match &file.result {

@@ -2,7 +2,7 @@
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
 use cluster_core::TopologyName;
-use cluster_plugin::{InspectedPlugin, PluginManifest, Registry, RejectedPlugin, Source, TrustLevel};
+use cluster_plugin::{InspectedPlugin, PluginManifest, PluginRegistry, RejectedPlugin, Source, TrustLevel};
 use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
@@ -17,7 +17,7 @@ pub struct PluginUse {
 }
 
 /// Lists all plugins. With `uses` the list contains the topologies that use each plugin.
-pub(crate) fn plugin_list(registry: &Registry, uses: Option<&[PluginUse]>) -> Plugins {
+pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>) -> Plugins {
     let used_by = |source: Source<'_>| {
         let is_from = |part: &&PluginUse| source.manifest().exports(part.kind, &part.name);
         let mut topologies: Vec<_> = uses?.iter().filter(is_from).map(|part| part.topology.clone()).collect();

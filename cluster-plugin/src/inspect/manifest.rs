@@ -16,10 +16,10 @@ use super::RejectReason;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{Registry, connectors};
+/// use cluster_plugin::{PluginRegistry, connectors};
 /// use cluster_sdk::ExportKind;
 ///
-/// let registry = Registry::new().with_builtin(connectors::plugin())?;
+/// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;
 /// let manifest = &registry.builtins().first().ok_or("no plugin")?.manifest;
 /// assert_eq!(manifest.names(ExportKind::Connector), ["tcp", "exec", "stdio"]);
 /// assert!(!manifest.exports(ExportKind::Strategy, "tcp"));

@@ -4,7 +4,7 @@ use cluster_sdk::ExportKind;
 
 use super::*;
 use crate::{
-    registry::Registry,
+    registry::PluginRegistry,
     test_plugin::{self as test, plugin, protected_directory, with_exports, with_handshake, write},
 };
 
@@ -20,7 +20,7 @@ fn loads_each_file_once() {
     let (one, two) = (directory.path().join("one.so"), directory.path().join("two.so"));
     write(&one, &with_exports(&plugin(), "s:one"));
     write(&two, &with_exports(&plugin(), "s:two"));
-    let registry = Registry::scan(directory.path());
+    let registry = PluginRegistry::scan(directory.path());
     assert_eq!((mappings(&one), mappings(&two)), (0, 0), "a scan loads nothing");
     let load = |name| load(registry.find(ExportKind::Strategy, name).unwrap()).unwrap();
     for name in ["one", "two"] {
@@ -37,7 +37,7 @@ fn does_not_load_a_file_that_changed_after_the_scan() {
     let directory = protected_directory();
     let (path, new) = (directory.path().join("a.so"), directory.path().join("new"));
     write(&path, &with_exports(&plugin(), "s:one"));
-    let registry = Registry::scan(directory.path());
+    let registry = PluginRegistry::scan(directory.path());
     let source = registry.find(ExportKind::Strategy, "one").unwrap();
     write(&new, &plugin());
     fs::rename(&new, &path).unwrap();
@@ -51,7 +51,7 @@ fn does_not_load_a_plugin_whose_panics_abort() {
     let directory = protected_directory();
     let path = directory.path().join("a.so");
     write(&path, &with_handshake(&plugin(), test::FLAGS, &0_u32.to_le_bytes()));
-    let registry = Registry::scan(directory.path());
+    let registry = PluginRegistry::scan(directory.path());
     let error = load(registry.find(ExportKind::Strategy, "fixed").unwrap()).unwrap_err();
     let LoadError::Rejected(rejected) = error else { panic!("{error}") };
     assert!(matches!(rejected.reason, RejectReason::PanicAborts));

@@ -6,7 +6,7 @@ use crate::{
 
 /// Returns the error for a strategy, with the plugin directory as `DIR`.
 fn unknown_strategy(directory: &Path, name: &str) -> LookupError {
-    let error = Registry::scan(directory).find(ExportKind::Strategy, name).unwrap_err();
+    let error = PluginRegistry::scan(directory).find(ExportKind::Strategy, name).unwrap_err();
     let replace = |text: &str| text.replace(directory.to_str().unwrap(), "DIR");
     LookupError { message: replace(&error.message), help: replace(&error.help), ..error }
 }
@@ -17,7 +17,7 @@ fn finds_valid_plugins_next_to_rejected_files() {
     write(&directory.path().join("b.so"), &with_exports(&plugin(), "s:gossip"));
     write(&directory.path().join("a.so"), b"text");
     write(&directory.path().join("README.md"), b"text");
-    let registry = Registry::scan(directory.path());
+    let registry = PluginRegistry::scan(directory.path());
     let files: Vec<_> = registry
         .files()
         .iter()
@@ -34,7 +34,7 @@ fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
     let directory = protected_directory();
     write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:one s:two c:tcp"));
     write(&directory.path().join("b.so"), &with_exports(&plugin(), "s:two c:one"));
-    let registry = Registry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
     assert!(registry.find(ExportKind::Strategy, "one").is_ok());
     assert!(registry.find(ExportKind::Connector, "one").is_ok());
     let message = |kind, name| {

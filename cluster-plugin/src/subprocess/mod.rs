@@ -69,7 +69,7 @@ const ARGUMENT: &str = "__plugin-process";
 ///     if let Some(code) = run_plugin_process(&[connectors::plugin()]) {
 ///         return code;
 ///     }
-///     // The program itself begins here, and can call `Registry::with_plugin_process`.
+///     // The program itself begins here, and can call `PluginRegistry::with_plugin_process`.
 ///     ExitCode::SUCCESS
 /// }
 /// ```

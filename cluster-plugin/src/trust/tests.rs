@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     inspect::{ContentHash, inspect_and_hash},
-    registry::Registry,
+    registry::PluginRegistry,
     scan::PluginFile,
     test_plugin::{self, protected_directory, write},
 };
@@ -64,8 +64,8 @@ impl Fixture {
         serde_json::from_value(config).unwrap()
     }
 
-    fn registry(&self, config: &PluginsConfig) -> Result<Registry, TrustError> {
-        let mut registry = Registry::scan(&self.path("plugins"));
+    fn registry(&self, config: &PluginsConfig) -> Result<PluginRegistry, TrustError> {
+        let mut registry = PluginRegistry::scan(&self.path("plugins"));
         registry.apply_config(config).map(|()| registry)
     }
 

@@ -39,13 +39,13 @@ const HEALTHS: [Health; 5] =
 /// # Examples
 ///
 /// ```
-/// use cluster_host::{Config, Host, Registry, api::metrics};
+/// use cluster_host::{Config, Host, PluginRegistry, api::metrics};
 /// use serde_json::json;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let config = Config::from_json(json!({ "cluster": "shop", "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, Registry::new()).start()?;
+/// let host = Host::builder(config, PluginRegistry::new()).start()?;
 /// host.wait_up(1).await.ok_or("the host has stopped")?;
 /// let page = metrics::exposition(host.handle())?;
 /// assert!(page.lines().any(|line| line == "cluster_ready 1"));

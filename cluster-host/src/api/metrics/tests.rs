@@ -5,7 +5,7 @@ use expect_test::expect_file;
 
 use super::*;
 use crate::{
-    Registry,
+    PluginRegistry,
     api::tests::fake_host::{FakeHost, at, bare_member, event, member, snapshot, topology},
 };
 
@@ -30,7 +30,7 @@ fn full() -> FakeHost {
     fake.counters.reloaded(false);
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("libx.so"), "").unwrap();
-    fake.counters.plugins(&Registry::scan(directory.path()));
+    fake.counters.plugins(&PluginRegistry::scan(directory.path()));
     fake
 }
 

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use crate::{
-    ConfigDiff, HookChanges, Registry, ReloadError, Reloaded,
+    ConfigDiff, HookChanges, PluginRegistry, ReloadError, Reloaded,
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
     connectors,
     net::{AccessConfig, ListenAddress, Listener},
@@ -269,8 +269,8 @@ impl Backend for FakeHost {
         Box::pin(async move { forgotten })
     }
 
-    fn plugins(&self) -> BoxFuture<'_, (Arc<Registry>, Vec<PluginUse>)> {
-        let registry = Registry::new().with_builtin(connectors::plugin()).unwrap();
+    fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
+        let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
         let uses = ["none", "tcp"].map(|name| PluginUse {
             topology: "gossip".parse().unwrap(),
             kind: ExportKind::Connector,

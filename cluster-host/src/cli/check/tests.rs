@@ -53,7 +53,7 @@ fn run_as(text: &str, format: Format) -> (ExitCode, String) {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("host.toml");
     fs::write(&path, text).unwrap();
-    let registry = Registry::scan(&scratch.path().join("plugins"));
+    let registry = PluginRegistry::scan(&scratch.path().join("plugins"));
     let mut registry =
         registry.with_builtin(crate::connectors::plugin()).unwrap().with_builtin(picky::plugin()).unwrap();
     let mut out = Vec::new();
@@ -192,7 +192,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
 #[test]
 fn a_missing_file_is_one_error() {
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), Format::Lines, &mut out).unwrap();
+    let code = report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Lines, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         /no/such.toml: cannot open the file: No such file or directory (os error 2)
@@ -334,7 +334,7 @@ fn json_contains_syntax_errors_and_missing_files() {
         "#]],
     );
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut Registry::new(), Format::Json, &mut out).unwrap();
+    let code = report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Json, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report, Subject};
@@ -12,7 +12,7 @@ use crate::config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig};
 const ERRORS_MAX: usize = 16;
 
 /// Reads a configuration. Returns `None` if the file has errors. Topologies whose plugins report errors are left out.
-pub(super) fn check(path: &Path, registry: &mut Registry, report: &mut Report) -> Option<LoadedConfig> {
+pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
     let mut loaded = match Config::load(path, &|name| std::env::var(name).ok()) {
         Ok(loaded) => loaded,
         Err(errors) => {

@@ -11,7 +11,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster_client::Address;
 use cluster_core::{NodeName, TopologyName};
-use cluster_plugin::Registry;
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::future::join_all;
 
@@ -50,7 +50,7 @@ pub(super) struct UnknownTopology {
 
 pub(super) async fn examine(
     request: &DoctorRequest,
-    registry: &mut Registry,
+    registry: &mut PluginRegistry,
 ) -> Result<Report, UnknownTopology> {
     let mut report = Report::default();
     let Some(loaded) = configuration::check(&request.config, registry, &mut report) else {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{Node, NodeName, Reason, TopologyName};
-use cluster_plugin::{PluginHandle, Probe, Registry, open_plugin};
+use cluster_plugin::{PluginHandle, PluginRegistry, Probe, open_plugin};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
 
@@ -34,7 +34,7 @@ const HOSTS_MAX: usize = 64;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopologyCheck<'a> {
     pub(super) loaded: &'a LoadedConfig,
-    pub(super) registry: &'a Registry,
+    pub(super) registry: &'a PluginRegistry,
     pub(super) daemon: &'a Daemon,
     /// The only node to check.
     pub(super) node: Option<&'a NodeName>,

@@ -3,7 +3,7 @@
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_plugin::{PluginFile, Registry, inspect_and_hash};
+use cluster_plugin::{PluginFile, PluginRegistry, inspect_and_hash};
 
 use super::{configured, exports, without_path};
 use crate::cli::{Exit, print_error};
@@ -41,7 +41,7 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
         return Ok(Exit::Success.into());
     };
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let mut registry = Registry::scan(directory.unwrap_or_else(|| ".".as_ref()));
+    let mut registry = PluginRegistry::scan(directory.unwrap_or_else(|| ".".as_ref()));
     registry.apply_config(&configured(config)?)?;
     let file = registry.files().iter().find(|file| file.path.file_name() == args.file.file_name());
     let (state, exit) = match file {

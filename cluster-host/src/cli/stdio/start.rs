@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster_core::{ConnectionState, Health, Snapshot, TopologyStatus};
-use cluster_plugin::{Registry, connectors::stdio::send};
+use cluster_plugin::{PluginRegistry, connectors::stdio::send};
 use cluster_sdk::config::key_path;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ pub(super) struct FirstRound {
 pub(in crate::cli) fn load(
     mut config: Value,
     mut optional: Vec<OptionPath>,
-    registry: &mut Registry,
+    registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let mut ignored = Vec::new();
     // An unknown key hides the errors in the values of its table, so one pass is not enough.

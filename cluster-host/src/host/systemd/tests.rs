@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::{
-    Config, Host, Registry,
+    Config, Host, PluginRegistry,
     api::tests::fake_host::{at, bare_member, snapshot},
     controller::Command,
 };
@@ -49,7 +49,7 @@ impl Manager {
 /// Starts a host without topologies that reloads its configuration from a file.
 fn host(file: &Path) -> Host {
     let loaded = Config::parse(file, "", &|_| None).unwrap();
-    Host::builder(loaded.config, Registry::scan("/nowhere".as_ref())).reload_from(file).start().unwrap()
+    Host::builder(loaded.config, PluginRegistry::scan("/nowhere".as_ref())).reload_from(file).start().unwrap()
 }
 
 /// If there are more unhealthy topologies than fit, the line contains their number.

@@ -18,7 +18,7 @@ fn content(file: &File) -> Vec<u8> {
 }
 
 /// Returns a registry whose lock file lists only the content with the mark `one`.
-fn locked_registry(fixture: &Fixture) -> (Registry, ContentHash) {
+fn locked_registry(fixture: &Fixture) -> (PluginRegistry, ContentHash) {
     let one = fixture.install("one");
     fixture.lock(&[one]);
     (fixture.registry(&fixture.config(Some("plugins.lock"), &[])).unwrap(), one)

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_plugin::{Registry, connectors, load};
+use cluster_plugin::{PluginRegistry, connectors, load};
 use cluster_sdk::{
     ExportKind, Node, Operation, Report, ReportError, StopReason,
     host::{
@@ -69,7 +69,7 @@ fn a_connector_works_from_a_shared_library() {
     let file = directory.path().join("libplugin_tcp_connector.so");
     fs::copy(built, &file).unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
-    let registry = Registry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
     let source = registry.find(ExportKind::Connector, "tcp-from-file").unwrap();
     assert_eq!(source.path(), Some(file.as_path()));
     let plugin = load(source).unwrap();
