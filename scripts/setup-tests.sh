@@ -83,7 +83,7 @@ test)
     ;;
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
-    install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server \
+    install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nginx nodejs \
         man-db fish zsh systemd systemd-container dpkg-dev binutils lintian python3-venv rustc-web
     ;;
 real)

@@ -45,6 +45,7 @@ mod presence;
 mod probes;
 mod recipe;
 mod reload;
+mod services;
 mod state;
 mod stdio;
 mod watching;

@@ -9,7 +9,7 @@ mod redis;
 // The tests of the crate use the same server.
 #[path = "../strategy-postgres/tests/suite/server.rs"]
 #[expect(dead_code, reason = "the tests of the crate use more of it")]
-mod server;
+pub(crate) mod server;
 #[path = "postgres/states.rs"]
 mod states;
 

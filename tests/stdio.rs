@@ -151,6 +151,18 @@ fn the_daemon_continues_after_a_crash_and_ends_with_its_parent_process() {
 }
 
 #[test]
+fn other_nodes_report_the_end_of_a_parent_process() {
+    let (plugins, port) = (Plugins::with(&[crate::host::GOSSIP]), test_support::free_port());
+    let topology = json!({ "strategy": "gossip", "config": { "port": port, "multicast_if": "127.0.0.1" }, "connect": "none" });
+    let [mut observer, ending] = [SELF, APP].map(|name| {
+        Parent::start(&plugins, &json!({ "config": { "node": { "name": name }, "topologies": { "t": topology } }, "incarnation": 1 }))
+    });
+    observer.daemon.wait_line(&format!("node up topology=t node={APP}"));
+    drop(ending.stdin);
+    assert_eq!(observer.next("node_left")["node"], APP);
+}
+
+#[test]
 fn no_command_is_left_when_the_parent_process_ends() {
     let plugins = Plugins::with(&[BASIC]);
     let scratch = private_directory();

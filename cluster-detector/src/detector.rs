@@ -34,7 +34,7 @@ const PROBES_MAX: usize = 64;
 /// Settings of a [`Detector`].
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Time from a late heartbeat to the verdict. A network outage that is shorter causes no verdict.
+    /// Time from a late heartbeat to the conclusion. A network outage that is shorter causes no conclusion.
     pub timeout: Duration,
     /// First of the [`PORTS`](crate::PORTS) ports at which daemons receive.
     pub port: u16,
@@ -248,15 +248,15 @@ impl Detector {
             Body::Nack { target, round, liveness } => {
                 if let Some(probe) = self.probes.get_mut(&target) {
                     probe.handle_witness(round);
-                    if let Some(verdict) = liveness.filter(|liveness| liveness.is_dead()) {
-                        probe.handle_opinion(verdict);
+                    if let Some(conclusion) = liveness.filter(|liveness| liveness.is_dead()) {
+                        probe.handle_opinion(conclusion);
                     }
                 }
             }
-            Body::Alert { target, verdict } => {
-                if verdict.is_dead() && self.peers.get(target).is_some_and(|peer| !peer.is_dead()) {
+            Body::Alert { target, conclusion } => {
+                if conclusion.is_dead() && self.peers.get(target).is_some_and(|peer| !peer.is_dead()) {
                     let is_new = !self.probes.contains_key(&target);
-                    self.probes.entry(target).or_insert_with(Probe::new).handle_alert(verdict);
+                    self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
                     if is_new {
                         self.send_pings(target);
                     }
@@ -323,7 +323,7 @@ impl Detector {
             self.probes.remove(&id);
             self.observe(id, liveness, 0, None);
             if is_alerting {
-                self.broadcast(Body::Alert { target: id, verdict: liveness });
+                self.broadcast(Body::Alert { target: id, conclusion: liveness });
             }
         }
         if std::mem::take(&mut self.has_revival) {

@@ -60,10 +60,10 @@ pub(crate) enum Body {
         description: Description,
         address: SocketAddr,
     },
-    /// Verdict of the sender.
+    /// Conclusion of the sender.
     Alert {
         target: NodeId,
-        verdict: Liveness,
+        conclusion: Liveness,
     },
 }
 

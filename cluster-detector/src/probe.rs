@@ -1,4 +1,4 @@
-//! Probe of one peer: the evidence so far, and the verdict that it allows.
+//! Probe of one peer: the evidence so far, and the conclusion that it allows.
 //!
 //! All limits are numbers of rounds. A round lasts until the observer runs again, so its own pauses do not count.
 
@@ -34,9 +34,9 @@ pub(crate) struct Probe {
     /// Number of rounds in which a witness has replied, and the last of them.
     witnessed: u32,
     last_witnessed: Option<u32>,
-    /// Value of `witnessed` that allows a verdict.
+    /// Value of `witnessed` that allows a conclusion.
     required: u32,
-    /// Verdict of another observer.
+    /// Conclusion of another observer.
     hearsay: Option<Liveness>,
     port: Option<PortState>,
     has_widened: bool,
@@ -66,14 +66,14 @@ impl Probe {
     }
 
     /// Handles an alert. Its sender has done the long probe, so a short one is enough.
-    pub(crate) fn handle_alert(&mut self, verdict: Liveness) {
-        self.hearsay = Some(verdict);
+    pub(crate) fn handle_alert(&mut self, conclusion: Liveness) {
+        self.hearsay = Some(conclusion);
         self.required = self.required.min(self.witnessed + VERIFICATION_ROUNDS);
     }
 
-    /// Handles the verdict of a witness. It may be out of date, so the probe is not shortened.
-    pub(crate) fn handle_opinion(&mut self, verdict: Liveness) {
-        self.hearsay = Some(verdict);
+    /// Handles the conclusion of a witness. It may be out of date, so the probe is not shortened.
+    pub(crate) fn handle_opinion(&mut self, conclusion: Liveness) {
+        self.hearsay = Some(conclusion);
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
@@ -108,7 +108,7 @@ impl Probe {
         is_due && !std::mem::replace(&mut self.has_widened, true)
     }
 
-    /// Whether the other members need the verdict. Without witnesses, the observer itself may be the cause.
+    /// Whether the other members need the conclusion. Without witnesses, the observer itself may be the cause.
     pub(crate) fn is_alerting(&self) -> bool {
         self.hearsay.is_none() && self.witnessed >= self.required
     }
@@ -118,17 +118,18 @@ impl Probe {
         let is_witnessed = self.witnessed >= self.required;
         if !peer.is_alive() {
             // Only a peer that has answered can be found dead. An answer to another observer is enough.
-            let verdict = self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
+            let conclusion =
+                self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
             let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
-            return verdict.or_else(|| (self.round >= ROUNDS).then_some(unchanged));
+            return conclusion.or_else(|| (self.round >= ROUNDS).then_some(unchanged));
         }
-        let (verdict, has_grace) = match (self.hearsay, self.port) {
-            (Some(verdict), _) => (verdict, false),
+        let (conclusion, has_grace) = match (self.hearsay, self.port) {
+            (Some(conclusion), _) => (conclusion, false),
             (None, None) => (Liveness::Unreachable, false),
             (None, Some(PortState::Closed)) => (Liveness::Stopped, peer.outlives_daemon),
             (None, Some(PortState::Open)) => (Liveness::Frozen, true),
         };
         // A last survivor has no witnesses, and decides after the grace period.
-        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some(verdict)
+        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some(conclusion)
     }
 }

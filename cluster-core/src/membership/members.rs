@@ -162,11 +162,11 @@ impl Membership {
         let is_up = if member.has_connector() { member.is_connected() } else { is_reported_up };
         // A connection outlasts a restart of the daemon.
         let applies = |it: &Liveness| it.is_dead() && !(*it == Liveness::Stopped && member.is_connected());
-        let verdict = observed.liveness.filter(applies).and_then(Liveness::reason);
+        let conclusion = observed.liveness.filter(applies).and_then(Liveness::reason);
         let failure = descriptions.iter().find_map(|node| node.failure()).map(Reason::from);
         let not_up = |was_up| if was_up { MemberState::Down } else { MemberState::Discovered };
-        (member.state, member.reason) = if verdict.is_some() {
-            (MemberState::Down, verdict)
+        (member.state, member.reason) = if conclusion.is_some() {
+            (MemberState::Down, conclusion)
         } else if failure.is_some() {
             (not_up(old.is_some_and(|old| old.state != MemberState::Discovered)), failure)
         } else if descriptions.iter().any(|node| node.is_leaving()) {

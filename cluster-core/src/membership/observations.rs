@@ -70,7 +70,7 @@ impl Membership {
         self.unmonitored.is_empty()
     }
 
-    /// Returns the results that apply to a member. A verdict does not apply to a later start that announces itself,
+    /// Returns the results that apply to a member. A conclusion does not apply to a later start that announces itself,
     /// because that start may have no failure detector.
     pub(super) fn observed(&self, name: &NodeName) -> Observed {
         let mut observed = self.observations.get(name).cloned().unwrap_or_default();

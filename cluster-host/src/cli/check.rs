@@ -99,7 +99,12 @@ pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     report(&args.config, &mut registry, format, out)
 }
 
-fn report(path: &Path, registry: &mut PluginRegistry, format: Format, out: &mut dyn Write) -> Result<ExitCode> {
+fn report(
+    path: &Path,
+    registry: &mut PluginRegistry,
+    format: Format,
+    out: &mut dyn Write,
+) -> Result<ExitCode> {
     let checked = config::check(path, &|name| std::env::var(name).ok(), registry);
     match format {
         Format::Json => print_json(&checked, out)?,

@@ -147,7 +147,7 @@ impl Rules {
             if liveness.is_some_and(Liveness::is_dead) && !after.is_up() {
                 assert!(after.reason.is_some(), "rule 9: {after:?}");
             } else if connection(after) != ConnectionState::None {
-                // A verdict from before the restart of the daemon holds until the node answers.
+                // A conclusion from before the restart of the daemon holds until the node answers.
                 let is_restored = liveness != Some(Liveness::Alive) && !before.is_up() && !after.is_up();
                 assert!(
                     is_restored || after.is_up() == (connection(after) == ConnectionState::Up),

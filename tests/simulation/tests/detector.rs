@@ -16,11 +16,11 @@ const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-fn verdicts(cluster: &Detectors) -> Vec<(usize, Liveness)> {
+fn conclusions(cluster: &Detectors) -> Vec<(usize, Liveness)> {
     let dead = cluster.findings.iter().filter(|finding| finding.liveness.is_dead());
-    let mut verdicts: Vec<_> = dead.map(|finding| (finding.subject, finding.liveness)).collect();
-    verdicts.dedup();
-    verdicts
+    let mut conclusions: Vec<_> = dead.map(|finding| (finding.subject, finding.liveness)).collect();
+    conclusions.dedup();
+    conclusions
 }
 
 fn clusters(sizes: &[usize]) -> impl Iterator<Item = Detectors> {
@@ -40,7 +40,7 @@ fn all_nodes_report_a_death_with_its_kind_and_the_return() {
             cluster.run_for(ms(5_000));
             cluster.set(1, Machine::Running);
             cluster.run_until(ms(100), Detectors::agrees);
-            assert_eq!(verdicts(&cluster), [(1, liveness)]);
+            assert_eq!(conclusions(&cluster), [(1, liveness)]);
         }
     }
 }
@@ -55,7 +55,7 @@ fn each_node_sends_two_datagrams_per_second_at_rest() {
 }
 
 #[test]
-fn loss_of_30_percent_causes_no_verdict() {
+fn loss_of_30_percent_causes_no_conclusion() {
     for mut cluster in clusters(&[2, 3, 10]) {
         cluster.loss = 0.3;
         cluster.run_for(ms(300_000));
@@ -64,7 +64,7 @@ fn loss_of_30_percent_causes_no_verdict() {
 }
 
 #[test]
-fn a_broken_link_causes_no_verdict() {
+fn a_broken_link_causes_no_conclusion() {
     // In a ring of three, all nodes are neighbours.
     for mut cluster in clusters(&[3]) {
         cluster.blocked.extend([(0, 1), (1, 0)]);
@@ -74,7 +74,7 @@ fn a_broken_link_causes_no_verdict() {
 }
 
 #[test]
-fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_verdict() {
+fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_conclusion() {
     for mut cluster in clusters(&[2, 10]) {
         // The waits move the faults through the heartbeat interval.
         for _ in 0..10 {
@@ -100,7 +100,7 @@ fn an_outage_of_three_seconds_is_reported_unless_the_timeout_is_longer() {
         cluster.blocked.clear();
         cluster.run_until(ms(1_000), Detectors::agrees);
         cluster.run_for(ms(10_000));
-        assert_eq!(verdicts(&cluster), expected, "the node that was cut off accuses no other");
+        assert_eq!(conclusions(&cluster), expected, "the node that was cut off accuses no other");
     }
 }
 
@@ -111,7 +111,7 @@ fn an_observer_that_was_frozen_for_a_minute_accuses_no_node() {
         cluster.run_for(ms(60_000));
         cluster.set(0, Machine::Running);
         cluster.run_for(ms(10_000));
-        assert_eq!((verdicts(&cluster), cluster.agrees()), (vec![(0, Liveness::Frozen)], true));
+        assert_eq!((conclusions(&cluster), cluster.agrees()), (vec![(0, Liveness::Frozen)], true));
     }
 }
 
@@ -122,7 +122,7 @@ fn a_daemon_next_to_a_checked_application_has_time_to_restart() {
         cluster.run_for(ms(1_000));
         cluster.set(0, Machine::Killed);
         cluster.run_for(ms(4_000));
-        assert_eq!(verdicts(&cluster), []);
+        assert_eq!(conclusions(&cluster), []);
         cluster.run_until(GRACE_MAX - ms(4_000), Detectors::agrees);
     }
 }
@@ -153,7 +153,7 @@ fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
 }
 
 #[test]
-fn a_lost_verdict_and_a_lost_description_are_repaired() {
+fn a_lost_conclusion_and_a_lost_description_are_repaired() {
     for seed in SEEDS {
         let mut cluster = Detectors::new(seed, 50);
         let deafen =
@@ -193,7 +193,7 @@ fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
 }
 
 #[test]
-fn round_trips_of_200_ms_cause_no_verdict_and_delay_one_by_a_few_trips() {
+fn round_trips_of_200_ms_cause_no_conclusion_and_delay_one_by_a_few_trips() {
     for mut cluster in clusters(&[2, 10]) {
         (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
         cluster.run_for(ms(120_000));

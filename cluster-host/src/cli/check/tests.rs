@@ -192,7 +192,8 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
 #[test]
 fn a_missing_file_is_one_error() {
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Lines, &mut out).unwrap();
+    let code =
+        report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Lines, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         /no/such.toml: cannot open the file: No such file or directory (os error 2)
@@ -334,7 +335,8 @@ fn json_contains_syntax_errors_and_missing_files() {
         "#]],
     );
     let mut out = Vec::new();
-    let code = report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Json, &mut out).unwrap();
+    let code =
+        report(Path::new("/no/such.toml"), &mut PluginRegistry::new(), Format::Json, &mut out).unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     expect![[r#"
         {

@@ -94,7 +94,8 @@ const REGISTRY: CrateTemplate = CrateTemplate {
     code: include_str!("../../../templates/registry/lib.rs"),
     tests: include_str!("../../../templates/registry/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.registry"),
-    config: Some("{ directory = \"/tmp\" }"),
+    // `discover` cannot give the plugin process access to the directory.
+    config: None,
 };
 const CONNECTOR: CrateTemplate = CrateTemplate {
     word: "connector",
