@@ -61,7 +61,7 @@ opts = { restart = "sometimes" }
             line.strip_prefix("FILE:").and_then(|rest| rest.split_once(": ")).map(|(number, _)| number);
         assert!(number.is_some_and(|number| number.parse::<usize>().is_ok()), "{line}\n{text}");
     }
-    for (number, part) in [(1, "cluster"), (3, "\"app\""), (18, "sometimes")] {
+    for (number, part) in [(1, "cluster"), (3, "\"app@\""), (18, "sometimes")] {
         let found =
             text.lines().any(|line| line.starts_with(&format!("FILE:{number}: ")) && line.contains(part));
         assert!(found, "no error in line {number} contains {part}:\n{text}");

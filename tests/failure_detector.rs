@@ -55,7 +55,7 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
         hosts[0].kill();
         hosts[0].restart_with_state();
         wait_liveness(&hosts[..1], &nodes[2], "unreachable");
-        assert_eq!(hosts[0].view().events_of("node_up", &nodes[2]).count(), 0);
+        assert_eq!(hosts[0].view().events_of("node_up", &nodes[2]).count(), 1, "only the first start");
 
         lab.filter(3, "");
         hosts[2].restart();
@@ -68,7 +68,7 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
 fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
     lab::run(1, |lab| {
         let plugins = Plugins::with(&[EPMD]);
-        let nodes = ["a@localhost", "b@127.0.0.1", "c@127.0.0.1", "d@127.0.0.1"].map(str::to_owned);
+        let nodes = ["a@localhost", "b@localhost", "c@localhost", "d@localhost"].map(str::to_owned);
         let hosts = nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
         wait_liveness(&hosts[1..], &nodes[0], "alive");
         nodes[1..].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));

@@ -43,8 +43,8 @@ impl Liveness {
         Some(match self {
             Self::Alive => return None,
             Self::Unanswered => Reason::new("it has never answered the failure detector").with_help(
-                "give it [failure_detector] with the same secret and port, allow that port for UDP and TCP, and check \
-                 its name and clock; nodes with libcluster cannot answer",
+                "give it [failure_detector] with the same secret and port, allow that port for UDP and TCP, check its \
+                 name and clock, and set its `addresses` if its host name does not resolve; libcluster cannot answer",
             ),
             Self::Unreachable => Reason::new("the failure detector cannot reach its machine"),
             Self::Stopped => Reason::new("the failure detector finds that its daemon has ended"),

@@ -40,7 +40,7 @@ pub struct LocalNode {
     /// Why the check of the application fails. Announce the node [with this failure](Node::with_failure).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Whether the failure detector watches all members that are up. Then heartbeats only have to discover nodes, and can
+    /// Whether the failure detector watches all members. Then heartbeats only have to discover nodes, and can
     /// be rare.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,

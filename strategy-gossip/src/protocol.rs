@@ -218,16 +218,10 @@ impl Protocol {
                 }
                 update
             }
-            Content::Leave => {
-                let address = SocketAddrV4::new(from, self.peers.port(sender).unwrap_or(self.port).get());
-                match self.peers.handle_leave(now.instant, from, sender, *incarnation) {
-                    PeerUpdate::Changed | PeerUpdate::Renewed => {
-                        self.destinations.remove(address);
-                        return Received::Leave;
-                    }
-                    refused => refused,
-                }
-            }
+            Content::Leave => match self.peers.handle_leave(now.instant, from, sender, *incarnation) {
+                PeerUpdate::Changed | PeerUpdate::Renewed => return Received::Leave,
+                refused => refused,
+            },
             Content::Solicit(to) => {
                 if self.local.name.as_ref().is_some_and(|name| name.as_str() == to) {
                     self.schedule.request(now.instant);

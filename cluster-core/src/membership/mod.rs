@@ -115,7 +115,7 @@ pub struct Membership {
     connectors: BTreeMap<ConnectorId, Connector>,
     /// Results of the failure detector, for members only.
     observations: BTreeMap<NodeName, Observed>,
-    /// Members that are up although their daemon does not answer the failure detector.
+    /// Members that prevent [`Membership::is_monitored`].
     unmonitored: BTreeSet<NodeName>,
     /// Attempts of connectors that were removed.
     dials: Dials,

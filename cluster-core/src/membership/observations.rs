@@ -1,8 +1,11 @@
 //! Results of the failure detector, and how they combine with the reports of the strategies.
 
+use std::sync::Arc;
+
 use super::{Membership, members::Cause, restore};
 use crate::{
     discovery::{Recovery, ReportedNode},
+    member::Member,
     name::NodeName,
     node::Node,
     observation::{Liveness, Observation},
@@ -64,7 +67,7 @@ impl Membership {
         }
     }
 
-    /// Whether no member is up although its daemon does not answer the failure detector.
+    /// Whether the failure detector decides about all members: each has answered, and none is up without answering.
     #[must_use]
     pub fn is_monitored(&self) -> bool {
         self.unmonitored.is_empty()
@@ -93,7 +96,12 @@ impl Membership {
     pub(super) fn index_observation(&mut self, name: &NodeName) {
         let member = self.members.get(name);
         let liveness = self.observations.get(name).and_then(|observed| observed.liveness);
-        if member.is_some_and(|member| member.is_up()) && liveness.is_some_and(|it| it != Liveness::Alive) {
+        // A member that never answered counts even while it is down. Otherwise, the first node that reports it would make
+        // its heartbeats rare, and so prolong the time-out at the other nodes.
+        let is_unmonitored = |(member, liveness): (&Arc<Member>, Liveness)| {
+            liveness == Liveness::Unanswered || (liveness.is_dead() && member.is_up())
+        };
+        if member.filter(|member| !member.is_self).zip(liveness).is_some_and(is_unmonitored) {
             self.unmonitored.insert(name.clone());
         } else {
             self.unmonitored.remove(name);

@@ -315,6 +315,8 @@ fn help_of_each_command_has_an_example() {
           reload       Reload the configuration and the plugins
           wait         Wait until a number of members are up
           ready        Check whether the daemon is ready
+          drain        Announce that the local node is about to end
+          attributes   Change the attributes of the local node, and print all of them
           forget       Remove a node that no strategy reports any more
           hooks        Show the position and the last error of each hook
           strategies   List strategies and connectors, or show the options of one of them

@@ -12,6 +12,7 @@ use cluster_client::NodeUpdate;
 use cluster_core::{Node, Reason, membership::ConnectorId};
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
+use tracing::warn;
 
 use super::check::CheckResult;
 use crate::config::{ATTRIBUTES_MAX, attribute_error, description_bytes};
@@ -80,7 +81,7 @@ impl LocalNodeTracker {
 
     /// Whether the node counts as passing its check.
     pub(super) fn has_passed(&self) -> bool {
-        !matches!(self.check, CheckState::Pending { was_up: false } | CheckState::Done(Err(_)))
+        !matches!(self.check, CheckState::Pending { .. } | CheckState::Done(Err(_)))
     }
 
     /// Applies a change at run time.
@@ -130,6 +131,17 @@ impl LocalNodeTracker {
         addresses.clone_into(&mut self.local.addresses);
         self.configured.clone_from(attributes);
         self.refresh();
+        let configured = LocalNode { attributes: attributes.clone(), ..self.local.clone() };
+        if description_bytes(&self.local) > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
+            // A description that does not fit in a datagram would also withhold the check from the other nodes.
+            let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
+            warn!(
+                ?keys,
+                bytes_max = DESCRIPTION_BYTES_MAX,
+                "attributes of the run time are dropped: the node is too large"
+            );
+            self.refresh();
+        }
     }
 
     /// Sets what the membership needs of the strategies: see the fields of [`LocalNode`] with these names.
@@ -328,6 +340,15 @@ mod tests {
         assert!(tracker.local().present);
         tracker.on_report(B, LocalReport::Down("gone too".into()));
         assert_eq!(tracker.absence(), Some("gone".into()));
+    }
+
+    #[test]
+    fn a_reload_cannot_make_the_node_too_large() {
+        let mut tracker = tracker();
+        tracker.update(NodeUpdate::attributes([("a".to_owned(), Some("x".repeat(600)))])).unwrap();
+        let configured = BTreeMap::from([("b".to_owned(), "x".repeat(600))]);
+        tracker.set_attributes(&[], &configured);
+        assert_eq!(tracker.local().attributes, configured);
     }
 
     /// A node without a configured name becomes a member when its connector reports the name.

@@ -1,7 +1,7 @@
 //! Addresses of the daemons that receive heartbeats by unicast, in addition to the configured ones.
 //!
-//! An address stays for an hour after its last heartbeat, as long as a crashed member does. So the parts of a split
-//! network find each other again, even if the seed has ended.
+//! An address stays for an hour after its last heartbeat, even if its node has left. So a node that restarts, and
+//! the parts of a split network, find each other again after the seed has ended.
 
 use std::{
     collections::BTreeMap,
@@ -22,10 +22,6 @@ impl Destinations {
     pub(super) fn learn(&mut self, address: SocketAddrV4, now: Instant) -> bool {
         let has_room = self.0.len() < PEERS_MAX || self.0.contains_key(&address);
         has_room && self.0.insert(address, now).is_none()
-    }
-
-    pub(super) fn remove(&mut self, address: SocketAddrV4) {
-        self.0.remove(&address);
     }
 
     /// Returns the addresses, and removes the old ones.

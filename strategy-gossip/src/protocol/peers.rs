@@ -148,11 +148,6 @@ impl Peers {
         self.allow.is_everything() || self.allow.host(&address.to_string())
     }
 
-    /// Returns [`Heartbeat::port`] of a node.
-    pub(super) fn port(&self, name: &NodeName) -> Option<NonZeroU16> {
-        self.peers.get(name)?.port
-    }
-
     /// Handles a heartbeat.
     pub(super) fn handle_heartbeat(
         &mut self,

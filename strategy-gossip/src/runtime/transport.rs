@@ -84,6 +84,10 @@ impl Transport {
             Ok(socket) => {
                 match &socket.group_error {
                     None => health.clear(Problem::Socket),
+                    // With seeds, a machine needs no route for multicast.
+                    Some(_) if !config.unicast.is_empty() && config.multicast_if.is_none() => {
+                        health.clear(Problem::Socket)
+                    }
                     Some(err) => self.retry(now, Problem::Socket, err, health),
                 }
                 self.socket = Some(socket);

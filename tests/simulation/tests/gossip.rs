@@ -319,7 +319,8 @@ fn nodes_join_from_one_seed_and_stay_together_after_its_end() {
         cluster.run_for(seconds(100));
         assert!(cluster.losses.iter().all(|loss| loss.node.as_str() == "n0@h"), "{:?}", cluster.losses);
         // The other nodes still send to the address of a node that restarts, and across a partition.
-        cluster.crash(3);
+        cluster.stop(3);
+        cluster.run_for(seconds(1));
         cluster.start(3);
         cluster.run_until(seconds(10), Cluster::agrees);
         cluster.split(6);

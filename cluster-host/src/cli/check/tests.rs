@@ -132,7 +132,7 @@ fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
             DIR/host.toml:2: clustre: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
             DIR/host.toml:5: topologies.one.config.hots: unknown key; did you mean `hosts`? possible: `hosts`, `interval`
             DIR/host.toml:6: topologies.one.config.interval: expected a whole number from 0 to 65535, found string "x"
-            DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `port`
+            DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `hold`, `interval`, `port`
             DIR/host.toml:9: topologies.two.strategy: no plugin has the strategy "pickey": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); did you mean `picky`? possible: `picky`
             DIR/host.toml:10: topologies.two.connect: no plugin has the connector "tpc": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `exec`, `stdio`, `tcp`
             DIR/host.toml:13: topologies.three.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `members_max`, `opts`, `prune`, `strategy`
@@ -160,8 +160,8 @@ fn plugins_do_not_check_their_options_if_the_node_is_invalid() {
         text,
         ExitCode::FAILURE,
         &expect![[r#"
-        DIR/host.toml:3: node.name: node name "a" is not of the form name@host
-    "#]],
+            DIR/host.toml:3: node.name: node name "a@" is not of the form name@host
+        "#]],
     );
 }
 
