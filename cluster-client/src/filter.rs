@@ -47,7 +47,7 @@ impl MemberFilter {
                 }
             }
             "topology" => {
-                self.topologies.push(value.parse().map_err(|_invalid| invalid("the name of a topology"))?)
+                self.topologies.push(value.parse().map_err(|_invalid| invalid("the name of a topology"))?);
             }
             "attribute" => {
                 let (key, value) = value.split_once('=').ok_or_else(|| invalid("KEY=VALUE"))?;

@@ -1,7 +1,7 @@
 //! State machine of the failure detector.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -296,8 +296,8 @@ impl Detector {
     // Probes
 
     fn start_probe(&mut self, id: NodeId) {
-        if !self.probes.contains_key(&id) {
-            self.probes.insert(id, Probe::new());
+        if let Entry::Vacant(entry) = self.probes.entry(id) {
+            entry.insert(Probe::new());
             self.send_pings(id);
         }
     }
@@ -309,7 +309,7 @@ impl Detector {
         for (body, copies) in std::mem::take(&mut self.broadcasts) {
             self.send_copy(body, copies);
         }
-        for id in self.probes.keys().copied().collect::<Vec<_>>() {
+        for id in Vec::from_iter(self.probes.keys().copied()) {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.next_round();
             let Some(liveness) = probe.result(peer, grace_rounds) else {
@@ -333,7 +333,7 @@ impl Detector {
 
     fn probe_predecessors(&mut self, suspect: NodeId) {
         let others = around(self.peers.alive(), suspect).rev().filter(|id| !self.probes.contains_key(id));
-        for id in others.take(WIDENING).collect::<Vec<_>>() {
+        for id in Vec::from_iter(others.take(WIDENING)) {
             self.start_probe(id);
         }
     }

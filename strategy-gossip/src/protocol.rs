@@ -123,7 +123,8 @@ impl Protocol {
             (&self.local.solicited, self.local.monitored) != (&local.solicited, local.monitored);
         (self.local.solicited, self.local.monitored) = (local.solicited.clone(), local.monitored);
         // libcluster ignores solicitations, but connects the sender of a heartbeat.
-        if !(has_other_requests && self.local == local) || !self.solicitations.is_empty() {
+        let is_same_node = has_other_requests && self.local == local;
+        if !is_same_node || !self.solicitations.is_empty() {
             self.schedule.request(now);
         }
         self.local = local;

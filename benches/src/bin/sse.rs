@@ -496,6 +496,13 @@ impl Backend for Served {
     fn explain(&self, _name: NodeName) -> BoxFuture<'_, Option<Explanation>> {
         Box::pin(async { None })
     }
+    fn update_node(
+        &self,
+        _: cluster_host::NodeUpdate,
+    ) -> BoxFuture<'_, Result<cluster_host::UpdatedNode, cluster_host::UpdateError>> {
+        Box::pin(async { Err(cluster_host::UpdateError::NoNode) })
+    }
+
     fn forget(&self, _name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {
         Box::pin(async { None })
     }

@@ -225,7 +225,8 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
         return Err((format!("without {key}={value}"), None));
     }
     let is_up = member.state == MemberState::Up;
-    if !filter.states.is_empty() && !(is_up && filter.states.contains(&MemberState::Up)) {
+    let needs_connection = filter.states.is_empty() || (is_up && filter.states.contains(&MemberState::Up));
+    if !needs_connection {
         return if filter.matches(member) { Ok(()) } else { Err((member.state.to_string(), None)) };
     }
     let is_selected =

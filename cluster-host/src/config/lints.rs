@@ -28,20 +28,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     if topologies.is_empty() {
         warn("topologies", "without a topology, no node is discovered".to_owned(), "");
     }
-    for name in &loaded.unannounced {
-        let message = format!(
-            "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
-        );
-        warn("node.check", message, "add [failure_detector] on all nodes");
-    }
-    let has_no_name =
-        |topology: &TopologyConfig| topology.connect.connector().is_none_or(|it| it.name == "tcp");
-    if loaded.config.failure_detector.is_some()
-        && loaded.config.node.is_none()
-        && topologies.values().all(has_no_name)
-    {
-        warn("failure_detector", "has no effect without a local node".to_owned(), "set `name` in [node]");
-    }
+    warn_about_local_node(loaded, &mut warn);
     let Config { on_event: hooks, state, node, .. } = &loaded.config;
     let help = match (state.enabled, &state.directory) {
         (false, _) => Some("set `enabled = true` in [state]"),
@@ -91,6 +78,24 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         }
     }
     warnings
+}
+
+fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
+    let topologies = &loaded.config.topologies;
+    for name in &loaded.unannounced {
+        let message = format!(
+            "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
+        );
+        warn("node.check", message, "add [failure_detector] on all nodes");
+    }
+    let has_no_name =
+        |topology: &TopologyConfig| topology.connect.connector().is_none_or(|it| it.name == "tcp");
+    if loaded.config.failure_detector.is_some()
+        && loaded.config.node.is_none()
+        && topologies.values().all(has_no_name)
+    {
+        warn("failure_detector", "has no effect without a local node".to_owned(), "set `name` in [node]");
+    }
 }
 
 /// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS, such a

@@ -141,32 +141,16 @@ impl HostBuilder {
     /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if the state
     /// directory of the configuration cannot be used. Later failures of a strategy are the `reason` of its topology.
     pub fn start(self) -> Result<Host, StartError> {
-        let Self {
-            config,
-            mut registry,
-            api,
-            probes,
-            file,
-            incarnation,
-            members,
-            update,
-            is_sidecar,
-            default_state_directory,
-        } = self;
+        let Self { config, mut registry, api, probes, file, members, .. } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
         let counters = Arc::new(Counters::new(now.wall, &config.cluster));
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
         let new_epoch = Epoch(random.u64(..));
-        let state = open_state(&desired.config, default_state_directory.as_deref(), new_epoch)?;
+        let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();
         let saved = SavedState { state, snapshot: Snapshot { members, ..Snapshot::default() }, new_epoch };
-        let mut local_node = saved.local_node(&desired.config, incarnation, is_sidecar);
-        if update != NodeUpdate::default()
-            && let Err(error) = local_node.update(update)
-        {
-            warn!(err = %error, "earlier changes of the local node are ignored");
-        }
+        let local_node = saved.local_node(&desired.config, self.incarnation, self.is_sidecar, self.update);
         let ctx = Context {
             mailbox: Arc::new(Mailbox::default()),
             status: Arc::new(HostStatus::default()),
@@ -264,7 +248,13 @@ impl SavedState {
 
     /// Returns the local node at the start. An application that passed its check when the daemon ended keeps its incarnation,
     /// so that the other nodes report no restart.
-    fn local_node(&self, config: &Config, incarnation: Option<u64>, is_sidecar: bool) -> LocalNodeTracker {
+    fn local_node(
+        &self,
+        config: &Config,
+        incarnation: Option<u64>,
+        is_sidecar: bool,
+        update: NodeUpdate,
+    ) -> LocalNodeTracker {
         let checked = config.node.as_ref().filter(|node| node.check.is_some());
         let running =
             checked.and_then(|node| self.snapshot().members.get(&node.name)).filter(|member| member.is_up());
@@ -277,6 +267,11 @@ impl SavedState {
         }
         if checked.is_some() {
             tracker.await_check(running.is_some());
+        }
+        if update != NodeUpdate::default()
+            && let Err(error) = tracker.update(update)
+        {
+            warn!(err = %error, "earlier changes of the local node are ignored");
         }
         tracker
     }

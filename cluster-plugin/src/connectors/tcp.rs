@@ -122,10 +122,10 @@ impl Connector for Tcp {
         }
         match config.interval {
             Some(_) if config.hold => {
-                errors.push(ConfigError::new("interval", "has no effect with hold; remove one of them"))
+                errors.push(ConfigError::new("interval", "has no effect with hold; remove one of them"));
             }
             Some(interval) if interval.get().is_zero() => {
-                errors.push(ConfigError::new("interval", "must not be 0"))
+                errors.push(ConfigError::new("interval", "must not be 0"));
             }
             _ => {}
         }

@@ -86,7 +86,7 @@ impl Transport {
                     None => health.clear(Problem::Socket),
                     // With seeds, a machine needs no route for multicast.
                     Some(_) if !config.unicast.is_empty() && config.multicast_if.is_none() => {
-                        health.clear(Problem::Socket)
+                        health.clear(Problem::Socket);
                     }
                     Some(err) => self.retry(now, Problem::Socket, err, health),
                 }

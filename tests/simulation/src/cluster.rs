@@ -319,7 +319,7 @@ impl Cluster {
         let (from, delay) = (self.hosts[host].address, self.delay());
         match probe {
             Probe::Datagram(_, content) => {
-                self.plan(delay, other, Input::Probe(Datagram { from, content: content.into() }))
+                self.plan(delay, other, Input::Probe(Datagram { from, content: content.into() }));
             }
             Probe::Connect(..) if self.blocked.contains(&(other, host)) => {}
             Probe::Connect(_, id) => {
@@ -442,7 +442,7 @@ impl Cluster {
                 }
             }
             Input::Port(id, port) => {
-                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_port(id, port))
+                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_port(id, port));
             }
             Input::Timeout => {
                 daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_timeout(now.instant));

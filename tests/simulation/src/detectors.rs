@@ -218,7 +218,7 @@ impl Detectors {
             }
             match (node.machine, input) {
                 (Machine::Running, Input::Message(from, message)) => {
-                    node.detector.handle_message(address(from), message, now)
+                    node.detector.handle_message(address(from), message, now);
                 }
                 (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
                 (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),

@@ -123,7 +123,7 @@ fn a_daemon_next_to_a_checked_application_has_time_to_restart() {
         cluster.set(0, Machine::Killed);
         cluster.run_for(ms(4_000));
         assert_eq!(conclusions(&cluster), []);
-        cluster.run_until(GRACE_MAX - ms(4_000), Detectors::agrees);
+        cluster.run_until(DETECTION_MAX, Detectors::agrees);
     }
 }
 
@@ -180,7 +180,7 @@ fn a_lost_conclusion_and_a_lost_description_are_repaired() {
 fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
     for seed in SEEDS {
         // Each list lacks a different third of the nodes.
-        let knows = |a: usize, b: usize| (a * 7 + b * b) % 3 != 0;
+        let knows = |a: usize, b: usize| !(a * 7 + b * b).is_multiple_of(3);
         let mut cluster = Detectors::with(seed, 12, ms(800), knows);
         cluster.run_for(ms(20_000));
         assert_eq!(cluster.findings, []);

@@ -19,6 +19,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(20 + 30 + 10);
 const STABLE_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the test uses all combinations")]
 struct Script {
     /// Seed of the network and of the daemons.
     seed: u64,
