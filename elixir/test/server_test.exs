@@ -52,7 +52,9 @@ defmodule ServerTest do
     wait_for_end(daemon)
     wait_until(fn -> call(b, ClusterHost, :set_attributes, [[weight: nil]]) == :ok end)
     member = fn -> Enum.find(call(a, ClusterHost, :members, []), &(&1.name == b.name)) end
+
     wait_until(fn -> match?(%{state: :leaving, attributes: all} when all == %{"role" => "api"}, member.()) end)
+
     assert others(a) == [b.name]
     assert call(b, ClusterHost, :cancel_drain, []) == :ok
     wait_until(fn -> state(a, b) == :up end)

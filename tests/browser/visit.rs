@@ -76,8 +76,7 @@ impl Node {
 }
 
 fn alice(lan: &Lan) -> WebHost {
-    let connect =
-        "connect = { tcp = { port = 1 } }\nopts = { retry = { first = \"50ms\", cap = \"200ms\" } }";
+    let connect = "connect = { tcp = { port = 1, hold = true } }\nopts = { retry = { first = \"50ms\", cap = \"200ms\" } }";
     WebHost::start(&lan.plugins, lan.config(ALICE, LONG_TIMEOUT).replace("connect = \"none\"", connect))
 }
 

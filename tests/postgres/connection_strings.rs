@@ -18,7 +18,7 @@ const SESSION: &str = "CREATE VIEW cluster_nodes AS SELECT 'default' AS cluster,
         concat_ws('-', session_user, current_database(), CASE WHEN ssl THEN 'tls' ELSE 'plain' END,
             nullif(current_setting('work_mem'), '4MB')) || '@h' AS name,
         1::bigint AS incarnation, '{}'::text[] AS addresses, '{}'::jsonb AS attributes, 'up' AS state,
-        now() AS changed_at, 'infinity'::timestamptz AS expires_at
+        now() AS changed_at, 'infinity'::timestamptz AS expires_at, NULL::text AS failure
     FROM pg_stat_ssl WHERE pid = pg_backend_pid();
     GRANT SELECT ON cluster_nodes TO PUBLIC";
 
