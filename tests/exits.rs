@@ -69,7 +69,7 @@ opts = { restart = "sometimes" }
 
     // Plugins check their options only when the rest of the file is valid.
     let fixed =
-        config.replace("cluser", "cluster").replace("\"app\"", "\"app@h\"").replace("sometimes", "never");
+        config.replace("cluser", "cluster").replace("\"app@\"", "\"app@h\"").replace("sometimes", "never");
     let (code, text) = with_config("check", &fixed.replace("\"never\"", "\"permanent\""));
     assert_eq!(code, Some(1), "{text}");
     for (number, part) in [(8, "port"), (8, "multicast_ttl"), (11, "gossip"), (16, "nodes[1]"), (17, "tcp")] {

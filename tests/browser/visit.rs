@@ -93,7 +93,8 @@ fn joins_and_leaves(browser: &Browser, lan: &Lan, bob: &mut Node) {
     assert!(browser.value("document.title").as_str().unwrap().starts_with('✓'));
     browser.save_screenshot("visit-whole");
 
-    bob.kill();
+    // Only the service ends. The heartbeats of its daemon go on, and cause the attempts that fail.
+    bob.service = None;
     browser.wait_text("#summary", &format!("1 of 3 members not up: {BOB}"));
     browser.wait("document.querySelector('.tile[data-name^=bob]').dataset.state === 'down'");
     browser.wait_text(".tile[data-name^=bob]", "down for");
@@ -101,6 +102,7 @@ fn joins_and_leaves(browser: &Browser, lan: &Lan, bob: &mut Node) {
     browser.wait_text("#events li[data-kind=connect_failed]", BOB);
     browser.save_screenshot("visit-down");
 
+    bob.kill();
     *bob = Node::start(lan, BOB);
     browser.wait_text("#summary", "Healthy: 3 members, all up");
     browser.wait_text("#events li[data-kind=node_up]", BOB);

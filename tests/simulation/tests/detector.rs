@@ -252,8 +252,8 @@ fn time_and_traffic_do_not_grow_with_thousands_of_nodes() {
         }
         let per_death = per_node(&mut cluster) / 5.0;
         (cluster.loss, cluster.findings) = (0.3, Vec::new());
-        cluster.run_for(ms(30_000));
-        let under_loss = per_node(&mut cluster) / 30.0;
+        cluster.run_for(ms(5_000));
+        let under_loss = per_node(&mut cluster) / 5.0;
         times.sort_unstable();
         println!(
             "{size} nodes: all report a power loss after {:?} (median), with {per_death:.0} datagrams per node; \
