@@ -250,6 +250,8 @@ fn time_and_traffic_do_not_grow_with_thousands_of_nodes() {
                     .run_until(DETECTION_MAX, |cluster| cluster.findings.len() + dead + 1 == size as usize),
             );
         }
+        // The nodes repeat their conclusions for a moment.
+        cluster.run_for(ms(2_000));
         let per_death = per_node(&mut cluster) / 5.0;
         (cluster.loss, cluster.findings) = (0.3, Vec::new());
         cluster.run_for(ms(5_000));
