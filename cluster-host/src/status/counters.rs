@@ -30,7 +30,7 @@ pub(crate) const EVENT_KINDS: [EventKind; 7] = [
 /// Labels of [`DatagramResult`], in its order.
 const DATAGRAM_RESULTS: [&str; 6] = ["sent", "unsent", "accepted", "unreadable", "duplicate", "clock_skew"];
 
-/// What became of a datagram of the failure detector.
+/// The result of sending or receiving a datagram of the failure detector.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DatagramResult {
     Sent,
