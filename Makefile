@@ -114,7 +114,7 @@ faults: setup-tests ## Run daemons under faults, and write the effects to target
 	scripts/test.sh rust:faults
 
 .PHONY: reliability
-reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reliability.md
+reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md
 	scripts/reliability.py
 
 .PHONY: setup-tests
@@ -180,7 +180,7 @@ ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulate
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: reference
-reference: ## Generate docs/configuration.md
+reference: ## Generate docs/reference/configuration.md
 	UPDATE_EXPECT=1 $(CARGO) test --test e2e -- guide::reference::
 
 .PHONY: doc

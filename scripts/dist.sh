@@ -68,7 +68,7 @@ gzip -n9 "$stage"/man/*
 install -m 644 contrib/systemd/cluster-host.service "$stage/systemd/"
 install -m 644 contrib/deb/cluster.toml "$stage/"
 install -m 644 README.md CHANGELOG.md SECURITY.md LICENSE "$stage/"
-install -m 644 docs/*.md docs/*.svg "$stage/docs/"
+cp -r docs/. "$stage/docs/"
 install -m 644 cluster-sdk/include/*.h "$stage/include/"
 cp -r contrib/kubernetes "$stage/contrib/"
 

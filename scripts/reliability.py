@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the tables and plots of docs/reliability.md from the results of `make sim`, `make fuzz` and `make faults`."""
+"""Writes the tables and plots of docs/reference/reliability.md from the results of `make sim`, `make fuzz` and `make faults`."""
 
 import datetime
 import html
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 RESULTS = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "reliability"
-PAGE = Path("docs/reliability.md")
+PAGE = Path("docs/reference/reliability.md")
 
 
 def main():
@@ -98,9 +98,9 @@ def plot(name, title, bars):
             f'<rect x="180" y="{top}" width="{width}" height="16" fill="steelblue"/>'
             f'<text x="{186 + width}" y="{top + 13}">{value:,}</text>'
         )
-    file = PAGE.with_name(f"reliability-{name}.svg")
+    file = Path(f"docs/images/reliability-{name}.svg")
     file.write_text("\n".join([*lines, "</svg>\n"]))
-    return f"\n\n![{title}]({file.name})"
+    return f"\n\n![{title}](../images/{file.name})"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-//! The recipe of `docs/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second machine.
+//! The recipe of `docs/strategies/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second machine.
 
 use std::{fs, net::TcpListener, path::Path, time::Duration};
 

@@ -38,17 +38,32 @@ use crate::{host::private_directory, install::make};
 const NOT_RUN_MAX: usize = 20;
 /// Number of pages whose commands run at the same time.
 const CONCURRENT_PAGES: usize = 3;
+/// Names of directories with build results.
+const BUILT: [&str; 5] = ["target", "dist", "_build", "deps", "node_modules"];
 
 /// Returns the root of the repository.
 fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Returns the pages of the guide. With `GUIDE_PAGE=docs/erlang.md`, returns only this page.
+/// Returns the paths of the Markdown files in a directory of the repository and below it, without build results.
+fn markdown_files(directory: &str) -> Vec<String> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(repository().join(directory)).unwrap().map(Result::unwrap) {
+        let name = entry.file_name().into_string().unwrap();
+        let path = if directory.is_empty() { name.clone() } else { format!("{directory}/{name}") };
+        if name.ends_with(".md") {
+            files.push(path);
+        } else if entry.file_type().unwrap().is_dir() && !name.starts_with('.') && !BUILT.contains(&&*name) {
+            files.extend(markdown_files(&path));
+        }
+    }
+    files
+}
+
+/// Returns the pages of the guide. With `GUIDE_PAGE=docs/guides/erlang.md`, returns only this page.
 fn pages() -> Vec<Page> {
-    let docs = fs::read_dir(repository().join("docs")).unwrap();
-    let docs = docs.map(|entry| format!("docs/{}", entry.unwrap().file_name().into_string().unwrap()));
-    let mut names: Vec<String> = docs.filter(|name| name.ends_with(".md")).collect();
+    let mut names = markdown_files("docs");
     names.push("README.md".to_owned());
     names.sort();
     if let Ok(only) = std::env::var("GUIDE_PAGE") {

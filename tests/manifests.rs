@@ -45,7 +45,7 @@ impl Manifests {
 
     /// Returns the manifests of the quick start in the guide.
     fn quick_start() -> Self {
-        let page = read("docs/kubernetes.md");
+        let page = read("docs/strategies/kubernetes.md");
         let block = page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
         let with_kind = |document: Value| (document["kind"].as_str().unwrap().to_owned(), document);
         Self(documents(block).into_iter().map(with_kind).collect())

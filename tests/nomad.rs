@@ -1,4 +1,4 @@
-//! The job and the recipes of `docs/nomad.md` with Nomad 1.11.3, which has ACLs and runs the tasks itself.
+//! The job and the recipes of `docs/strategies/nomad.md` with Nomad 1.11.3, which has ACLs and runs the tasks itself.
 
 use std::{
     env,

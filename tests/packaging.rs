@@ -110,7 +110,7 @@ fn the_unit_is_valid_and_well_protected() {
     let score = line.unwrap_or_else(|| panic!("{text}")).1.split(' ').next().unwrap().to_owned();
     // The exact score depends on the release of systemd.
     assert!(score.parse::<f64>().unwrap() < 1.5, "{text}");
-    let page = fs::read_to_string(root().join("docs/deployment.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/operations/deployment.md")).unwrap();
     assert!(
         page.contains("`systemd-analyze security`: below 1.5"),
         "the documented limit is wrong: the score is {score}"

@@ -5,9 +5,10 @@ use std::{fs, process::Command};
 
 use crate::host::outcome;
 
-/// Returns the blocks of a page in `docs/` that begin with this text after their fence, such as `toml`.
+/// Returns the blocks of a page in `docs/strategies/` that begin with this text after their fence, such as `toml`.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
-    let page = fs::read_to_string(format!("{}/../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let page =
+        fs::read_to_string(format!("{}/../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let blocks = page.split("```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     blocks.map(str::to_owned).collect()
 }

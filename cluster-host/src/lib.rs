@@ -55,6 +55,6 @@ pub use status::{Counters, NotReady, PluginUse, Ready};
 /// Pages of the guide whose Rust examples are compiled and run as tests.
 #[cfg(doctest)]
 mod pages {
-    #[doc = include_str!("../../docs/embedding.md")]
+    #[doc = include_str!("../../docs/guides/embedding.md")]
     struct Embedding;
 }

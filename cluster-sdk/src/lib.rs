@@ -43,7 +43,7 @@
 //! necessary.
 //!
 //! `cluster-host plugins new NAME` creates such a crate with tests, for each of these traits.
-//! `docs/writing-a-strategy.md` is the guide. `cluster-host discover NAME` runs a single strategy.
+//! `docs/plugins/writing-a-strategy.md` is the guide. `cluster-host discover NAME` runs a single strategy.
 //!
 //! - Return an error if a lookup fails, **never an empty view**: a complete view without nodes removes all
 //!   members.
@@ -129,8 +129,8 @@ pub use template::{
 mod pages {
     #[doc = include_str!("../README.md")]
     struct Readme;
-    #[doc = include_str!("../../docs/writing-a-strategy.md")]
+    #[doc = include_str!("../../docs/plugins/writing-a-strategy.md")]
     struct Guide;
-    #[doc = include_str!("../../docs/plugin-sdk.md")]
+    #[doc = include_str!("../../docs/plugins/plugin-sdk.md")]
     struct PluginSdk;
 }

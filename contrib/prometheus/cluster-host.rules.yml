@@ -1,4 +1,4 @@
-# Alert rules for cluster-host. The scrape configuration must use the job name cluster-host, as in docs/monitoring.md.
+# Alert rules for cluster-host. The scrape configuration must use the job name cluster-host, as in docs/operations/monitoring.md.
 #
 #   promtool check rules cluster-host.rules.yml
 #   promtool test rules cluster-host.test.yml

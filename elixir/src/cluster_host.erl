@@ -1,4 +1,4 @@
-%% Runs cluster-host as part of an Erlang node. `docs/child-process.md` of cluster-host describes the messages between both.
+%% Runs cluster-host as part of an Erlang node. `docs/guides/child-process.md` of cluster-host describes the messages between both.
 %%
 %% The process ends with this server, because its standard input is closed then. If it ends earlier or hangs, it is started again
 %% with the last members, so that the application notices nothing.

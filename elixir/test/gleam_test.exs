@@ -1,5 +1,5 @@
 defmodule GleamTest do
-  @moduledoc "The recipe in `docs/erlang.md` of the repository in `GUIDE_SOURCE`."
+  @moduledoc "The recipe in `docs/guides/erlang.md` of the repository in `GUIDE_SOURCE`."
   use ExUnit.Case
   import TestNode
 
@@ -12,7 +12,7 @@ defmodule GleamTest do
     File.mkdir_p!(Path.join(shop, "src"))
     File.ln_s!(File.cwd!(), Path.join(directory, "cluster_host"))
 
-    page = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "docs/erlang.md"))
+    page = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "docs/guides/erlang.md"))
     [recipe] = Regex.run(~r/^## Gleam\n.*?^## /ms, page)
 
     # The first line of each figure is a comment with the name of its file.

@@ -74,7 +74,7 @@ impl Condition {
 mod tests {
     use super::*;
 
-    /// These are the rows of the table in `docs/kubernetes.md`.
+    /// These are the rows of the table in `docs/strategies/kubernetes.md`.
     #[test]
     fn statuses_match_the_documentation() {
         use PodStatus::{Leaving, Member, NotReady};

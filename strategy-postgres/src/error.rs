@@ -39,7 +39,7 @@ fn help(err: &Error) -> Option<&'static str> {
         }
         Some(code) if *code == SqlState::INVALID_CATALOG_NAME => "correct the name of the database in url",
         Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => {
-            "create the table and grant the rights, as docs/postgres.md shows"
+            "create the table and grant the rights, as docs/strategies/postgres.md shows"
         }
         Some(code) if *code == SqlState::READ_ONLY_SQL_TRANSACTION => READ_ONLY_HELP,
         Some(code) if *code == SqlState::TOO_MANY_CONNECTIONS => {

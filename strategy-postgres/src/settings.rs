@@ -182,7 +182,9 @@ fn with_environment(in_url: &Parameters) -> Result<Parameters> {
     };
     if let Some(keyword) = in_url.keys().find(|keyword| !is_known(keyword)) {
         let keyword = if connection_string::is_keyword(keyword) { keyword } else { "with an invalid name" };
-        bail!("parameter {keyword} is not known; remove it, or see docs/postgres.md for the parameters");
+        bail!(
+            "parameter {keyword} is not known; remove it, or see docs/strategies/postgres.md for the parameters"
+        );
     }
     let mut all = in_url.clone();
     for (keyword, variable, values) in PARAMETERS {

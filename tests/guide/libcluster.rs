@@ -1,4 +1,4 @@
-//! `docs/from-libcluster.md` has every option of every strategy of libcluster, and `cluster-host` has the options that the page
+//! `docs/guides/from-libcluster.md` has every option of every strategy of libcluster, and `cluster-host` has the options that the page
 //! lists.
 
 use std::{collections::BTreeSet, fs};
@@ -71,7 +71,7 @@ fn reference_options<'a>(reference: &'a str, strategy: &str) -> BTreeSet<&'a str
 #[test]
 fn the_migration_guide_lists_every_option() {
     let read = |name: &str| fs::read_to_string(repository().join("docs").join(name)).unwrap();
-    let (page, reference) = (read("from-libcluster.md"), read("configuration.md"));
+    let (page, reference) = (read("guides/from-libcluster.md"), read("reference/configuration.md"));
     for (module, theirs) in LIBCLUSTER {
         let heading = page
             .lines()

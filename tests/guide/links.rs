@@ -6,18 +6,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use super::{page, repository};
-
-/// Directories whose pages are checked.
-const DIRECTORIES: &[&str] = &[
-    "",
-    "docs",
-    "plugins",
-    "examples/sidecar-erlang",
-    "examples/sidecar-elixir",
-    "examples/strategy-etcd",
-    "elixir",
-];
+use super::{markdown_files, page, repository};
 
 /// Returns the text without code blocks.
 fn prose(text: &str) -> String {
@@ -68,25 +57,11 @@ fn normal(path: &Path) -> PathBuf {
     normal
 }
 
-fn all_pages() -> Vec<PathBuf> {
-    let mut pages = Vec::new();
-    for directory in DIRECTORIES {
-        for entry in fs::read_dir(repository().join(directory)).unwrap() {
-            let name = entry.unwrap().file_name();
-            if Path::new(&name).extension().is_some_and(|extension| extension == "md") {
-                pages.push(Path::new(directory).join(name));
-            }
-        }
-    }
-    pages.sort();
-    pages
-}
-
 #[test]
 fn links_lead_to_existing_files_and_headings() {
     let root = repository();
     let mut broken = Vec::new();
-    for page in all_pages() {
+    for page in markdown_files("").into_iter().map(PathBuf::from) {
         let text = prose(&fs::read_to_string(root.join(&page)).unwrap());
         for target in targets(&text) {
             if target.contains("://") || target.starts_with("mailto:") {
@@ -113,8 +88,8 @@ fn links_lead_to_existing_files_and_headings() {
 fn the_contents_list_every_page() {
     let contents = fs::read_to_string(repository().join("docs/README.md")).unwrap();
     let linked: BTreeSet<String> = targets(&prose(&contents)).into_iter().collect();
-    for page in all_pages().iter().filter(|page| page.starts_with("docs")) {
-        let name = page.file_name().unwrap().to_str().unwrap();
+    for page in markdown_files("docs") {
+        let name = page.strip_prefix("docs/").unwrap();
         assert!(name == "README.md" || linked.contains(name), "docs/README.md has no link to {name}");
     }
 }

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 /// Page of the guide.
 #[derive(Debug)]
 pub(super) struct Page {
-    /// Path in the repository, such as `docs/erlang.md`.
+    /// Path in the repository, such as `docs/guides/erlang.md`.
     pub(super) name: String,
     pub(super) blocks: Vec<Block>,
 }

@@ -1,4 +1,4 @@
-//! Compares `docs/configuration.md` with the output of `cluster-host config-reference`.
+//! Compares `docs/reference/configuration.md` with the output of `cluster-host config-reference`.
 
 use std::{fs, process::Command};
 
@@ -15,11 +15,11 @@ fn the_reference_is_up_to_date() {
     let made = Command::new(env!("CARGO_BIN_EXE_cluster-host")).args(arguments).output().unwrap();
     let (code, page, errors) = outcome(&made);
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{page}");
-    expect_file![repository().join("docs/configuration.md")].assert_eq(&page);
+    expect_file![repository().join("docs/reference/configuration.md")].assert_eq(&page);
     // The comparison also passes if the generator omits a section, so check some known keys.
     for key in ["`[topologies.NAME]`", "`opts.retry.first`", "`prune.after`", "### `gossip`", "### `tcp`"] {
         assert!(
-            fs::read_to_string(repository().join("docs/configuration.md")).unwrap().contains(key),
+            fs::read_to_string(repository().join("docs/reference/configuration.md")).unwrap().contains(key),
             "{key}"
         );
     }

@@ -1,4 +1,4 @@
-//! Membership: which nodes are in the cluster, and which of them are up. `docs/membership.md` has the rules.
+//! Membership: which nodes are in the cluster, and which of them are up. `docs/reference/membership.md` has the rules.
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
 //! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],

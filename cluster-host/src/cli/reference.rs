@@ -45,7 +45,7 @@ The options of a topology except `strategy` may be left out. `connect` selects t
 
 | `connect =` | A connection is |
 |---|---|
-| `"erlang"` (default) | an Erlang distribution connection of the BEAM node next to the daemon. In the mode `standalone`, the daemon makes it itself: [Erlang](erlang.md) |
+| `"erlang"` (default) | an Erlang distribution connection of the BEAM node next to the daemon. In the mode `standalone`, the daemon makes it itself: [Erlang](../guides/erlang.md) |
 | `{ tcp = { port = 9000 } }` | a port of your service that accepts TCP connections |
 | `{ exec = { connect = […], disconnect = […], list = […] } }` | made by your commands |
 | `"none"` | not made: a node is up as long as the strategy reports it |
@@ -57,7 +57,7 @@ The options of a topology except `strategy` may be left out. `connect` selects t
 - A duration is `"500ms"`, `"30s"`, `"1m30s"`, `"2h"`, or a number of milliseconds, as in libcluster.
 - A secret is a string, `{ file = "/run/secrets/token" }` or `{ env = "TOKEN" }`. Secrets are never printed.
 - `opts.deadline = "5s"` in the tables below means `opts = { deadline = "5s" }`. A separate table works too.
-- [Reloading the configuration](reload.md) describes what each change does while the daemon runs.
+- [Reloading the configuration](../operations/reload.md) describes what each change does while the daemon runs.
 
 `cluster-host strategies NAME` prints the options of any plugin. `cluster-host config-reference --plugins DIR` prints this page for
 your plugin directory.

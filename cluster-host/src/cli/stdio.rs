@@ -1,6 +1,6 @@
 //! `run --stdio`: the process that started the daemon controls it by lines of JSON on standard input and output.
 //!
-//! `docs/child-process.md` describes all messages.
+//! `docs/guides/child-process.md` describes all messages.
 
 pub(super) mod start;
 

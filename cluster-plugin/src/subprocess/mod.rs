@@ -13,7 +13,7 @@
 //! plugins and the controller notice no difference. Each instance has a process of its own. So has each request without
 //! an instance, such as the validation of a config.
 //!
-//! **This isolates faults and is not a security boundary**: see `docs/isolation.md`.
+//! **This isolates faults and is not a security boundary**: see `docs/plugins/isolation.md`.
 
 mod child;
 mod deadlines;

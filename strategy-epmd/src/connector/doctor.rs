@@ -280,7 +280,7 @@ impl NodeCheck<'_> {
                 vec![tcp(), Check::fail("handshake", text, help)]
             }
             DialError::Tls { source, .. } => {
-                let help = "compare connect.erlang.tls with the ssl_dist_optfile of the node; see TLS in docs/erlang.md";
+                let help = "compare connect.erlang.tls with the ssl_dist_optfile of the node; see TLS in docs/guides/erlang.md";
                 let mut message = text;
                 let mut cause = std::error::Error::source(&**source);
                 while let Some(error) = cause {

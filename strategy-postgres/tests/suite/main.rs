@@ -130,7 +130,7 @@ fn a_missing_right_is_reported() {
     server.run("CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
     let url = server.url().replace("postgres@", "app@");
     let host = start("a@h", json!({ "url": url, "heartbeat_interval": "500ms" }));
-    wait_for_reason(&host, "permission denied for schema public", "docs/postgres.md");
+    wait_for_reason(&host, "permission denied for schema public", "docs/strategies/postgres.md");
 }
 
 #[test]

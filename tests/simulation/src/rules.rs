@@ -1,4 +1,4 @@
-//! Checks the events of one daemon against the rules of `docs/membership.md`, from its inputs alone.
+//! Checks the events of one daemon against the rules of `docs/reference/membership.md`, from its inputs alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! The failure detector under single faults. The limits are those of `docs/failure-detector.md`.
+//! The failure detector under single faults. The limits are those of `docs/operations/failure-detector.md`.
 #![cfg(test)]
 
 use std::time::Duration;
@@ -231,7 +231,7 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
     }
 }
 
-/// Prints the figures of `docs/failure-detector.md`. 5,000 nodes need 6 GiB of memory.
+/// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 6 GiB of memory.
 #[test]
 #[ignore = "make sim"]
 fn time_and_traffic_do_not_grow_with_thousands_of_nodes() {

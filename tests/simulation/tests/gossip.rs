@@ -1,4 +1,4 @@
-//! The gossip protocol in a cluster of many nodes. `docs/membership.md` lists some of these tests.
+//! The gossip protocol in a cluster of many nodes. `docs/reference/membership.md` lists some of these tests.
 
 #![expect(clippy::unwrap_used, reason = "test helpers, which the setting for tests does not reach")]
 

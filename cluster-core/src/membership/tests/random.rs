@@ -1,4 +1,4 @@
-//! Random scripts. `world` checks the rules of `docs/membership.md` after each step. This module checks the rules for
+//! Random scripts. `world` checks the rules of `docs/reference/membership.md` after each step. This module checks the rules for
 //! the end of a script.
 
 use std::{fmt, time::Duration};

@@ -1,4 +1,4 @@
-//! Checks of the rules in `docs/membership.md`. They run after each step of each script.
+//! Checks of the rules in `docs/reference/membership.md`. They run after each step of each script.
 
 use super::{
     super::Membership,

@@ -1,4 +1,4 @@
-//! The table of `docs/membership.md`. Each of its rows has a test here, with the same name.
+//! The table of `docs/reference/membership.md`. Each of its rows has a test here, with the same name.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -576,7 +576,7 @@ fn a_hundred_nodes_crash_and_return_under_new_names() {
 /// Each row of the table has a test, and each test has a row.
 #[test]
 fn the_table_is_complete() {
-    let page = include_str!("../../../../docs/membership.md");
+    let page = include_str!("../../../../docs/reference/membership.md");
     let (_, table) = page.split_once("## What happens when …").unwrap();
     let rows =
         table.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| "));

@@ -129,7 +129,7 @@ fn alerts_dashboard_and_documentation_use_existing_metrics() {
         assert!(used.len() > 10, "{file} uses {used:?}");
         assert!(used.is_subset(&names), "{file} has {:?}", used.difference(&names));
     }
-    let documented = named_in(&repository("docs/monitoring.md"));
+    let documented = named_in(&repository("docs/operations/monitoring.md"));
     assert!(documented.is_superset(&names), "missing: {:?}", names.difference(&documented));
     assert!(documented.is_subset(&names), "there is no {:?}", documented.difference(&names));
 }

@@ -22,7 +22,7 @@ Examples:
   cluster-host plugins new store --registry     # ./strategy-store, whose nodes meet in a store
   cluster-host plugins new tunnel --connector   # ./connector-tunnel, which makes connections
 
-Guide: docs/writing-a-strategy.md";
+Guide: docs/plugins/writing-a-strategy.md";
 
 /// Create a Rust project for a new strategy or connector, with a test
 #[derive(Debug, Clone, clap::Args)]

@@ -148,7 +148,7 @@ fn warns_about_a_missing_state_directory_and_unknown_topologies() {
 
 #[test]
 fn the_guide_has_a_valid_example() {
-    let guide = include_str!("../../../../docs/hooks.md");
+    let guide = include_str!("../../../../docs/operations/hooks.md");
     let example = guide.split("```").find_map(|block| block.strip_prefix("toml\n")).unwrap();
     assert_eq!(parse(example).unwrap().config.on_event.len(), 2);
 }
