@@ -26,6 +26,7 @@ mod gossip_wire;
 mod guide;
 mod hooks;
 mod host;
+mod imports;
 mod install;
 mod isolation;
 mod kubernetes;

@@ -5,7 +5,8 @@ use std::time::Duration;
 /// Exponential back-off between attempts.
 ///
 /// The wait doubles with each failure, from `first` to `cap`. Half of it is random, so that nodes that failed together
-/// do not retry together.
+/// do not retry together. This is *equal jitter* in Marc Brooker's
+/// [Exponential Backoff And Jitter](https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/).
 ///
 /// ```
 /// use std::time::Duration;
@@ -19,9 +20,9 @@ use std::time::Duration;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
-    /// Wait after the first failure.
+    /// Longest wait after the first failure. A shorter one recovers sooner from a single fault.
     pub first: Duration,
-    /// Longest wait.
+    /// Longest wait. It limits the time to recover from a long outage; a smaller one costs more attempts.
     pub cap: Duration,
 }
 

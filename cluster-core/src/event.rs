@@ -3,9 +3,10 @@
 use std::{fmt, str::FromStr, sync::Arc, time::SystemTime};
 
 use crate::{
-    member::{Member, TopologyStatus, names},
-    name::{NodeName, TopologyName},
+    member::Member,
+    name::{NodeName, TopologyName, names},
     reason::Reason,
+    status::TopologyStatus,
 };
 
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
@@ -37,23 +38,15 @@ pub struct Event {
 }
 
 /// Kind of an [`Event`].
-///
-/// # Examples
-///
-/// ```
-/// use cluster_core::EventKind;
-///
-/// assert_eq!(EventKind::NodeUp.as_str(), "node_up");
-/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub enum EventKind {
     /// A strategy reports a new node.
     NodeDiscovered,
-    /// A member is up (`nodeup` in libcluster).
+    /// A member is up (`nodeup` of `net_kernel:monitor_nodes/1` in Erlang).
     NodeUp,
-    /// A member is no longer up (`nodedown` in libcluster).
+    /// A member is no longer up (`nodedown` in Erlang).
     NodeDown,
     /// No strategy reports the node any more, and it is no longer a member.
     NodeLeft,
@@ -70,7 +63,10 @@ names!(EventKind {
     NodeUpdated => "node_updated", ConnectFailed => "connect_failed", TopologyChanged => "topology_changed",
 });
 
-/// Identifies one lifetime of an event log. Revisions of different epochs cannot be compared.
+/// Identity of one lifetime of an event log, written as 16 hexadecimal digits.
+///
+/// A daemon that has lost its state starts a new epoch, so that an old cursor causes a resync instead of wrong events.
+/// Revisions of different epochs cannot be compared.
 ///
 /// # Examples
 ///

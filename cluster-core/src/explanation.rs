@@ -8,6 +8,7 @@ use crate::{
     node::Node,
     observation::Liveness,
     reason::Reason,
+    status::MissingNode,
 };
 
 /// Everything that the membership knows about a node. Returned by [`Membership::explain`](crate::Membership::explain).
@@ -42,45 +43,11 @@ pub struct ReportDetails {
     /// Time of the last report.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
     pub renewed_at: SystemTime,
-    /// Time from which on the node is silent, unless it is reported again.
+    /// End of the time to live of the last report. Afterwards, the node is silent.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub expires_at: Option<SystemTime>,
     /// Why the node is still there, if the strategy does not report it any more.
     pub missing: Option<MissingNode>,
-}
-
-/// Why a strategy does not report a node any more.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-pub enum MissingCause {
-    /// Its answers contain other nodes, but not this one.
-    NotListed,
-    /// Its answers are empty.
-    NoNodes,
-    /// It receives no heartbeats from the node.
-    Silent,
-    /// It has not answered since `cluster-host` restarted, or since its configuration changed.
-    NoAnswer,
-}
-
-/// A node that its strategy does not report any more, and that the topology has not removed yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-pub struct MissingNode {
-    /// Name of the node.
-    pub name: NodeName,
-    /// Why the strategy does not report it.
-    pub cause: MissingCause,
-    /// Message for the cause. If no removal is planned, it also contains why the node stays.
-    pub reason: Reason,
-    /// Time since which the strategy does not report it.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
-    pub since: SystemTime,
-    /// Time when it is removed, unless the strategy reports it again.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
-    pub removed_at: Option<SystemTime>,
 }
 
 /// Connection to a node by one connector.
@@ -95,9 +62,9 @@ pub struct ConnectionDetails {
     /// Time of the last change of the state.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
     pub since: SystemTime,
-    /// Number of failed attempts since the connection was last up.
+    /// Number of failed attempts and flaps since the last stable connection. The back-off doubles with each.
     pub failures: u32,
-    /// Last attempts, oldest first.
+    /// Last eight attempts, oldest first.
     pub attempts: Vec<Attempt>,
     /// Time of the next attempt.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]

@@ -21,23 +21,27 @@ mod name;
 mod node;
 mod observation;
 mod reason;
+mod snapshot;
+mod status;
 mod time;
 mod view;
 
 pub use attributes::Attributes;
 pub use backoff::Backoff;
 pub use event::{Cursor, CursorError, Epoch, Event, EventKind};
-pub use explanation::{Attempt, ConnectionDetails, Explanation, MissingCause, MissingNode, ReportDetails};
+pub use explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails};
 #[cfg(feature = "serde")]
 pub use json::{Rfc3339, Rfc3339Option};
 pub use log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription};
-pub use member::{
-    ConnectionState, Health, Member, MemberState, MemberTopology, NAMES_SHOWN_MAX, Snapshot, TopologyStatus,
-};
+pub use member::{ConnectionState, Member, MemberState, MemberTopology};
 pub use membership::Membership;
 pub use name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName};
-pub use node::{FAILURE_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef};
+pub use node::{
+    FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
+};
 pub use observation::{Liveness, Observation};
 pub use reason::Reason;
+pub use snapshot::Snapshot;
+pub use status::{Health, MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus};
 pub use time::Now;
-pub use view::{Changes, Completeness, LIST_BYTES_MAX, NodeList, Report, View};
+pub use view::{Changes, Completeness, NodeList, Report, View};

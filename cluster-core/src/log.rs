@@ -56,7 +56,7 @@ pub use self::{
 use self::{segment::Segments, wakers::WakerSet};
 use crate::{
     event::{Cursor, Epoch, Event},
-    member::Snapshot,
+    snapshot::Snapshot,
 };
 
 /// Log of the events of a membership.

@@ -2,12 +2,13 @@
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
 
-/// Maximum length of a [`NodeName`] in characters: that of an Erlang atom.
+/// Maximum length of a [`NodeName`] in characters: that of an Erlang atom
+/// ([system limits](https://www.erlang.org/doc/system/system_limits.html)).
 pub const NODE_NAME_CHARS_MAX: usize = 255;
-/// Maximum length of a [`TopologyName`] in bytes.
+/// Maximum length of a [`TopologyName`] in bytes. The name is a label of metrics and a column of tables.
 const TOPOLOGY_NAME_BYTES_MAX: usize = 64;
 
-/// Name of a node, `name@host`, as in Erlang. It identifies a member.
+/// Name of a node, `name@host`, as in [Erlang](https://www.erlang.org/doc/system/distributed.html#nodes). It identifies a member.
 ///
 /// A clone shares the string. Names are ordered by their bytes.
 ///
@@ -161,6 +162,26 @@ impl FromStr for TopologyName {
         Self::try_new(text)
     }
 }
+
+/// Implements `as_str` and `Display` for an enum, with the names that serde uses for its variants.
+macro_rules! names {
+    ($type:ident { $($variant:ident => $name:literal),+ $(,)? }) => {
+        impl $type {
+            /// Returns the name in JSON, in logs and on the command line.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$variant => $name),+ }
+            }
+        }
+
+        impl fmt::Display for $type {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+    };
+}
+pub(crate) use names;
 
 #[cfg(test)]
 mod tests {

@@ -4,12 +4,14 @@ use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
 
 use crate::name::{NameError, NodeName};
 
-/// Maximum size of one encoded node, in bytes.
+/// Maximum size of one encoded node, in bytes. Each event contains the node, so this limits the event log.
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
-/// Maximum number of attributes and addresses of one node.
+/// Maximum number of attributes and addresses of one node. Entries are searched linearly.
 pub const NODE_ENTRIES_MAX: usize = 128;
 /// Maximum size of [`Node::failure`], in bytes. The reason must fit in a datagram, next to the attributes.
 pub const FAILURE_BYTES_MAX: usize = 160;
+/// Maximum size of a list in bytes, so that an offset fits in 32 bits.
+pub const LIST_BYTES_MAX: usize = 1 << 30;
 /// Space for the entries that are added to a node in one step, so that the buffer rarely grows.
 const ADDED_BYTES_TYPICAL: usize = 256;
 
@@ -55,8 +57,8 @@ pub enum NodeError {
     /// A length field is wrong, or bytes are missing.
     #[error("record at byte {0} is cut off or has a wrong length")]
     Malformed(usize),
-    /// The list is larger than [`LIST_BYTES_MAX`](crate::view::LIST_BYTES_MAX).
-    #[error("list has {0} bytes: the maximum is {max}", max = crate::view::LIST_BYTES_MAX)]
+    /// The list is larger than [`LIST_BYTES_MAX`].
+    #[error("list has {0} bytes: the maximum is {LIST_BYTES_MAX}")]
     ListTooLarge(usize),
     /// A node is larger than [`NODE_BYTES_MAX`].
     #[error("record at byte {0} has {1} bytes: the maximum is {NODE_BYTES_MAX}")]

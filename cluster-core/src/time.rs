@@ -20,6 +20,14 @@ impl Now {
         let wait = wait.min(LONGEST_WAIT);
         Self { instant: self.instant + wait, wall: self.wall + wait }
     }
+
+    /// Converts an instant to a time of the wall clock.
+    pub(crate) fn wall_at(self, at: Instant) -> SystemTime {
+        match at.checked_duration_since(self.instant) {
+            Some(ahead) => self.wall + ahead,
+            None => self.wall.checked_sub(self.instant.saturating_duration_since(at)).unwrap_or(self.wall),
+        }
+    }
 }
 
 /// Returns an instant plus a wait. Waits come from the configuration and from plugins, so a long wait must not panic.

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
     name::NodeName,
-    node::{Node, NodeError, NodeRef, Rank},
+    node::{LIST_BYTES_MAX, Node, NodeError, NodeRef, Rank},
 };
 
 /// Whether a list contains all nodes of the topology.
@@ -34,7 +34,8 @@ pub struct View {
     pub part: Option<Arc<str>>,
     /// Whether the list contains all nodes.
     pub completeness: Completeness,
-    /// Time after which a node is silent if it is not reported again. `None` means that reports do not expire.
+    /// Time to live: a node that is not reported again within it is silent, which means `down` without a connector.
+    /// Choose several heartbeat intervals, so that one lost heartbeat does no harm. `None` means that reports do not expire.
     pub ttl: Option<Duration>,
     /// Nodes that were found.
     pub nodes: NodeList,
@@ -137,15 +138,13 @@ pub struct NodeList {
 #[derive(Debug, Default)]
 pub(crate) struct ListChanges<'a> {
     /// Records that are new or different.
-    pub(crate) named: Vec<NodeRef<'a>>,
+    pub(crate) upserted: Vec<NodeRef<'a>>,
     /// Records of the previous list whose names are missing.
-    pub(crate) unnamed: Vec<NodeRef<'a>>,
+    pub(crate) removed: Vec<NodeRef<'a>>,
 }
 
 /// Number of consecutive equal records after which [`NodeList::changes_since`] looks for a long equal stretch.
 const SAME_IN_A_ROW: u32 = 8;
-/// Maximum size of a list in bytes, so that an offset fits in 32 bits.
-pub const LIST_BYTES_MAX: usize = 1 << 30;
 
 impl View {
     /// Creates a complete view. Nodes that it does not contain are missing, and are removed later.
@@ -281,20 +280,17 @@ impl NodeList {
     ///
     /// Most sources report nodes sorted by name, and only few nodes change. So the long equal stretches between the
     /// changes are compared as bytes, which is much faster.
-    ///
-    /// Records in the order of their names, as most sources give them, have the long stretches between the few
-    /// changes in common byte by byte: those are compared at the speed of memory.
     pub(crate) fn changes_since<'a>(&'a self, old: &'a Self) -> ListChanges<'a> {
         let mut changes = ListChanges::default();
-        let (mut new_place, mut old_place) = (0, 0);
+        let (mut new_position, mut old_position) = (0, 0);
         let mut in_a_row = SAME_IN_A_ROW;
         loop {
             if in_a_row >= SAME_IN_A_ROW && self.in_order && old.in_order {
-                let same = self.same_bytes(new_place, old, old_place);
-                (new_place, old_place) = (new_place + same, old_place + same);
+                let same = self.same_bytes(new_position, old, old_position);
+                (new_position, old_position) = (new_position + same, old_position + same);
                 in_a_row = 0;
             }
-            let (new_record, old_record) = (self.get(new_place), old.get(old_place));
+            let (new_record, old_record) = (self.get(new_position), old.get(old_position));
             let order = match (&new_record, &old_record) {
                 (None, None) => return changes,
                 (Some(_), None) => Ordering::Less,
@@ -306,24 +302,24 @@ impl NodeList {
                 in_a_row += 1;
             } else {
                 in_a_row = 0;
-                changes.named.extend(new_record.filter(|_| order.is_le()));
-                changes.unnamed.extend(old_record.filter(|_| order.is_gt()));
+                changes.upserted.extend(new_record.filter(|_| order.is_le()));
+                changes.removed.extend(old_record.filter(|_| order.is_gt()));
             }
-            new_place += usize::from(order.is_le());
-            old_place += usize::from(order.is_ge());
+            new_position += usize::from(order.is_le());
+            old_position += usize::from(order.is_ge());
         }
     }
 
-    /// Returns how many records from `place` on are equal in both lists, found by comparing bytes. It may return fewer.
-    fn same_bytes(&self, place: usize, other: &Self, other_place: usize) -> usize {
-        let rest = |list: &Self, place: usize| {
-            let begin = list.index.get(place).and_then(|offset| usize::try_from(*offset).ok());
+    /// Returns how many records from `position` on are equal in both lists, found by comparing bytes. It may return fewer.
+    fn same_bytes(&self, position: usize, other: &Self, other_position: usize) -> usize {
+        let rest = |list: &Self, position: usize| {
+            let begin = list.index.get(position).and_then(|offset| usize::try_from(*offset).ok());
             begin.unwrap_or(list.bytes.len())
         };
-        let (begin, other_begin) = (rest(self, place), rest(other, other_place));
+        let (begin, other_begin) = (rest(self, position), rest(other, other_position));
         let bytes = self.bytes.get(begin..).unwrap_or_default();
         let length = common_length(bytes, other.bytes.get(other_begin..).unwrap_or_default());
-        let index = self.index.get(place..).unwrap_or_default();
+        let index = self.index.get(position..).unwrap_or_default();
         if length == bytes.len() {
             return index.len();
         }
@@ -334,8 +330,8 @@ impl NodeList {
         begun.saturating_sub(1)
     }
 
-    fn get(&self, place: usize) -> Option<NodeRef<'_>> {
-        self.index.get(place).map(|offset| self.at(*offset))
+    fn get(&self, position: usize) -> Option<NodeRef<'_>> {
+        self.index.get(position).map(|offset| self.at(*offset))
     }
 
     /// Returns the records, sorted by name.

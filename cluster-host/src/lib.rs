@@ -34,8 +34,6 @@ pub mod config;
 mod controller;
 mod hooks;
 mod host;
-#[cfg(test)]
-mod imports;
 mod io;
 mod net;
 pub mod state;

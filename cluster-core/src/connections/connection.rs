@@ -1,24 +1,53 @@
-//! State of the connection to one node.
+//! State machine of the connection to one node. Only this file changes a connection.
+//!
+//! | from | input | to |
+//! |---|---|---|
+//! | `Down` | an attempt is due | `Connecting`; `Soliciting` if the attempt needs a heartbeat first |
+//! | `Soliciting` | a heartbeat, or a new demand | `Down` |
+//! | `Connecting` | failure | `Down`, with back-off |
+//! | `Connecting` | the node recovers or moves, or the connector stops | `Down`, due immediately |
+//! | any but `Disconnecting` | the connector reports the connection | `Up` |
+//! | `Up` | no topology wants the connection, or the node moves | `Disconnecting` |
+//! | `Disconnecting` | a topology wants the connection again, or the connector retains it | `Up` |
+//! | `Up`, `Disconnecting` | the connector stops | `Unknown` if its connections persist, otherwise `Down` |
+//! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
+//! | `Unknown` | [`UNKNOWN_MAX`] passes | `Down` |
 
 use std::{
     collections::VecDeque,
+    mem,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
-use super::types::OperationId;
+use super::interface::{ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
 use crate::{
-    explanation::Attempt,
-    member::ConnectionState,
+    explanation::{Attempt, ConnectionDetails},
+    member::{ConnectionState, MemberTopology},
     reason::Reason,
     time::{Now, later},
 };
 
-/// Time after which a connection is stable. If a connection ends earlier, the back-off grows, and the next connection
-/// counts as up only after this time, unless the connections of its connector persist.
+/// Time after which a connection is stable. A connection that ends earlier has *flapped*, and the back-off
+/// grows.
+///
+/// A proxy accepts connections for a dead node, and closes them when its own attempt times out, in Envoy
+/// by default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
+/// Connections that [persist](ConnectorSpec::connections_persist) are not damped: they follow a handshake.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
-/// Number of attempts that are kept for each connection.
+/// Number of attempts that `explain` shows: enough to recognise a pattern, with little memory for each node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
+/// Number of failures after which attempts wait for regular heartbeats. A node that always refuses
+/// connections then causes no additional traffic.
+const SOLICITED_FAILURES_MAX: u32 = 4;
+
+/// Requirements of the topologies for the connection to a node.
+#[derive(Debug, Clone)]
+pub(crate) struct Demand {
+    pub(crate) wanted: Wanted,
+    pub(crate) addresses: Arc<[String]>,
+    pub(crate) recovery: Recovery,
+}
 
 /// Whether the topologies of a connector want a connection to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,34 +59,22 @@ pub(crate) enum Wanted {
     Yes,
 }
 
-/// State of a connection. Each variant describes when the state ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    /// There is no connection. If a topology wants one, an attempt starts at `due`.
-    Down { due: Instant },
-    /// An attempt has been due since `due`. It starts when the node announces itself.
-    Soliciting { due: Instant },
-    /// An attempt is in progress. It ends with the result of the connector, or at its deadline.
-    Connecting,
-    /// The connection exists until the connector reports its end, or until no topology wants it.
-    Up,
-    /// The connection is ended at `due`, unless a topology wants it again.
-    Disconnecting { due: Instant },
-    /// The connection existed when its connector stopped. It counts as lost at `until`, unless the connector reports it
-    /// again.
-    Unknown { until: Instant },
+/// Way in which a node has become available again. Each variant implies the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Recovery {
+    None,
+    /// A node that was silent sends heartbeats. This resets the back-off.
+    Resumed,
+    /// The node is ready again. This also ends flap damping.
+    Ready,
+    /// The node has a new incarnation.
+    Started,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OperationKind {
-    Connect,
-    Disconnect,
-}
-
-/// Whether a node can be reached, as far as its connector knows.
+/// Whether a node can be reached, according to its connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reachability {
-    /// There is no connector, or it has not tried yet.
+    /// There is no connector, or no attempt has ended since its start.
     Unknown,
     Up,
     Down {
@@ -65,65 +82,354 @@ pub(crate) enum Reachability {
     },
 }
 
+/// Cause of a change that the member may show.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionChange {
+    pub(crate) reason: Option<Reason>,
+    /// Whether an attempt failed for the first time or for a new reason. Repeated failures cause no event.
+    pub(crate) has_failed: bool,
+}
+
+/// Surroundings of one transition: the connector's settings and state, time, randomness, and the output.
+#[derive(Debug)]
+pub(super) struct Context<'a> {
+    pub(super) spec: &'a ConnectorSpec,
+    pub(super) is_running: bool,
+    pub(super) is_available: bool,
+    pub(super) random: &'a mut fastrand::Rng,
+    pub(super) now: Now,
+    pub(super) change: Option<ConnectionChange>,
+}
+
+/// Keys of a connection in the queues and sets of its connector. They follow from the state, so the indexes
+/// cannot disagree with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct IndexKeys {
+    /// When the first operation is due. First attempts have priority over retries.
+    pub(super) first: Option<Instant>,
+    pub(super) retry: Option<Instant>,
+    /// When the state changes without an input.
+    pub(super) timeout: Option<Instant>,
+    pub(super) in_flight: Option<OperationId>,
+    pub(super) is_unmanaged: bool,
+    pub(super) is_soliciting: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OperationKind {
+    Connect,
+    Disconnect,
+}
+
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(crate) state: State,
-    pub(crate) wanted: Wanted,
-    /// Whether a topology reported the node while the connection existed. Only such a connection is ended when no
-    /// topology reports the node any more. Others are unmanaged.
-    pub(crate) is_managed: bool,
-    /// Whether the last connection ended within [`STABLE_AFTER`], so this one does not count as up yet.
-    pub(crate) is_unstable: bool,
-    /// Whether the connection was up before the daemon restarted, and the connector has not reported it since.
-    pub(crate) is_restored: bool,
-    /// Addresses of the node.
-    pub(crate) addresses: Arc<[String]>,
-    /// Addresses that the last attempt used. A connection that the other node made has none.
-    pub(crate) dialled: Option<Arc<[String]>>,
-    /// Time of the last change of the shown state.
-    pub(crate) since: SystemTime,
-    /// Time when the connection last came up or went down.
-    pub(crate) turned_at: Option<Instant>,
-    /// Time since which the running connector cannot reach the node.
-    pub(crate) down_since: Option<Now>,
-    /// Failed attempts and short connections since the last stable one.
-    pub(crate) failures: u32,
-    pub(crate) reason: Option<Reason>,
-    /// Why the connector refused to end the connection.
-    pub(crate) retained: Option<Reason>,
-    pub(crate) attempts: VecDeque<Attempt>,
-    /// Operation that the connector has not answered yet. Until then no other one starts for this node.
-    pub(crate) operation: Option<(OperationId, OperationKind)>,
+    state: State,
+    wanted: Wanted,
+    ownership: Ownership,
+    /// At most one operation is in flight, so that a connect never overtakes a disconnect. This is not part
+    /// of the state, because the connector can report a change before the outcome.
+    in_flight: Option<(OperationId, OperationKind)>,
+    /// Whether the last connection flapped. See [`STABLE_AFTER`].
+    is_damped: bool,
+    /// Failures and flaps since the last stable connection: the exponent of the back-off.
+    failures: u32,
+    addresses: Arc<[String]>,
+    /// Addresses of the last attempt, to detect a node that has moved. An inbound connection has none.
+    dialled: Option<Arc<[String]>>,
+    /// Time of the last transition between up and down, to detect flaps and outdated lists.
+    last_transition: Option<Instant>,
+    /// Start of the outage that the running connector observes. A silent node is removed relative to it.
+    down_since: Option<Now>,
+    /// Time of the last change of [`Connection::shown`].
+    since: SystemTime,
+    /// Why the connection is not shown as up.
+    reason: Option<Reason>,
+    attempts: VecDeque<Attempt>,
+}
+
+/// The table at the top of this file has the transitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// There is no connection. If a topology wants one, an attempt starts at `due`.
+    Down { due: Instant },
+    /// An attempt has been due since `due`, and waits for a heartbeat of the node.
+    Soliciting { due: Instant },
+    /// An attempt is in flight.
+    Connecting,
+    /// The connection exists.
+    Up,
+    /// The connection exists, and is ended at `due`.
+    Disconnecting { due: Instant },
+    /// The connection existed when its connector stopped, or if it `is_restored`, when the daemon stopped.
+    Unknown { until: Instant, is_restored: bool },
+}
+
+/// Whether the connector may end a connection. Connections of others, such as a remote shell, must stay.
+#[derive(Debug, PartialEq, Eq)]
+enum Ownership {
+    /// A topology has reported the node.
+    Managed,
+    /// No topology has reported the node.
+    Unmanaged,
+    /// The connector has refused to end the connection, for this reason.
+    Retained(Reason),
 }
 
 impl Connection {
-    pub(crate) fn new(state: State, wanted: Wanted, now: Now) -> Self {
+    /// Creates a connection that is down, and that no topology wants yet.
+    pub(super) fn new(now: Now) -> Self {
         Self {
-            state,
-            wanted,
-            is_managed: wanted != Wanted::No,
-            is_unstable: false,
-            is_restored: false,
+            state: State::Down { due: now.instant },
+            wanted: Wanted::No,
+            ownership: Ownership::Unmanaged,
+            in_flight: None,
+            is_damped: false,
+            failures: 0,
             addresses: Arc::default(),
             dialled: None,
-            since: now.wall,
-            turned_at: None,
+            last_transition: None,
             down_since: None,
-            failures: 0,
+            since: now.wall,
             reason: None,
-            retained: None,
             attempts: VecDeque::new(),
-            operation: None,
         }
     }
 
-    /// Whether there is a connection, as far as is known.
-    pub(crate) fn is_up(&self) -> bool {
-        matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
+    /// Takes over the state that the daemon saved before its restart.
+    pub(super) fn restore(&mut self, saved: &MemberTopology, context: &Context<'_>) {
+        (self.wanted, self.ownership) = (Wanted::Yes, Ownership::Managed);
+        if !matches!(saved.connection, ConnectionState::Up | ConnectionState::Unknown) {
+            (self.since, self.reason) = (saved.since, saved.reason.clone());
+        } else if context.spec.connections_persist {
+            let until = later(context.now.instant, UNKNOWN_MAX);
+            self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
+            self.since = saved.since;
+        } else {
+            self.reason = Some("the connection ended when the daemon restarted".into());
+        }
+    }
+
+    pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
+        let Demand { wanted, addresses, recovery } = demand;
+        self.wanted = wanted;
+        if wanted != Wanted::No {
+            self.ownership = Ownership::Managed;
+        }
+        // A description without addresses does not mean that the node has moved.
+        if !addresses.is_empty() && self.addresses != addresses {
+            self.addresses = addresses;
+        }
+        self.resume(|_| true);
+        match self.state {
+            _ if recovery == Recovery::None => {}
+            State::Down { .. } => (self.state, self.failures) = (State::Down { due: now.instant }, 0),
+            // The attempt may wait for the retransmission of a packet that was lost while the node was down.
+            State::Connecting => self.abort(now),
+            _ => {}
+        }
+        if recovery >= Recovery::Ready {
+            self.set_stable(now);
+        }
+    }
+
+    /// Starts the operation that is due, and returns its kind. `is_allowed` receives the time at which an
+    /// attempt became due. If it returns false, the attempt waits for [`Connection::resume`].
+    pub(super) fn start(
+        &mut self,
+        id: OperationId,
+        is_allowed: impl Fn(Instant) -> bool,
+    ) -> Option<OperationKind> {
+        let kind = match self.state {
+            State::Down { due } if !is_allowed(due) => {
+                self.state = State::Soliciting { due };
+                return None;
+            }
+            State::Down { .. } => {
+                (self.state, self.dialled) = (State::Connecting, Some(Arc::clone(&self.addresses)));
+                OperationKind::Connect
+            }
+            _ => OperationKind::Disconnect,
+        };
+        self.in_flight = Some((id, kind));
+        Some(kind)
+    }
+
+    /// Schedules an attempt that waits for a heartbeat, if `is_allowed` accepts the time when it became due.
+    pub(super) fn resume(&mut self, is_allowed: impl Fn(Instant) -> bool) {
+        if let State::Soliciting { due } = self.state
+            && is_allowed(due)
+        {
+            self.state = State::Down { due };
+        }
+    }
+
+    /// Handles the outcome of the operation in flight.
+    pub(super) fn handle_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) {
+        let kind = self.in_flight.take().map(|(_, kind)| kind);
+        match (kind, self.state, outcome) {
+            (_, State::Connecting, Outcome::Done) => self.handle_up(context),
+            // The failure is the connector's, and reveals nothing about the node.
+            (_, State::Connecting, _) if !context.is_available => self.abort(context.now),
+            (_, State::Connecting, Outcome::Failed(reason) | Outcome::Retained(reason)) => {
+                let due = self.fail(&reason, context);
+                let has_failed = self.failures == 1 || self.reason.as_ref() != Some(&reason);
+                self.set_down(&reason, due, context.now);
+                context.change = Some(ConnectionChange { reason: Some(reason), has_failed });
+            }
+            (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
+                Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
+                Outcome::Failed(reason) => {
+                    self.state = State::Disconnecting { due: self.fail(&reason, context) };
+                }
+                Outcome::Retained(reason) => {
+                    (self.state, self.dialled, self.failures) = (State::Up, None, 0);
+                    if self.wanted == Wanted::No {
+                        self.ownership = Ownership::Retained(reason);
+                    }
+                }
+            },
+            // The connector has already reported the new state.
+            _ => {}
+        }
+    }
+
+    /// Handles a report that the connection exists.
+    pub(super) fn handle_up(&mut self, context: &mut Context<'_>) {
+        match self.state {
+            State::Disconnecting { .. } => return,
+            State::Connecting => self.record(None, context.now),
+            _ => {}
+        }
+        if !self.is_up() {
+            self.last_transition = Some(context.now.instant);
+            if !self.is_damped {
+                self.since = context.now.wall;
+            }
+        }
+        if !self.is_damped {
+            self.reason = None;
+        }
+        (self.state, self.down_since) = (State::Up, None);
+        context.change = Some(ConnectionChange::default());
+    }
+
+    /// Handles a report that the connection has ended. An attempt in flight ignores it, and has its own outcome.
+    pub(super) fn handle_down(&mut self, reason: &Reason, context: &mut Context<'_>) {
+        if !self.is_up() {
+            return;
+        }
+        let now = context.now;
+        // An end that the daemon caused is no fault of the node, so it needs no back-off.
+        let is_local =
+            !context.is_running || self.is_restored() || matches!(self.state, State::Disconnecting { .. });
+        let has_flapped = !is_local && self.stable_at().is_some_and(|stable| now.instant < stable);
+        self.failures = if has_flapped { self.failures.saturating_add(1) } else { 0 };
+        let due = if is_local { now.instant } else { self.retry_at(context) };
+        self.set_down(reason, due, now);
+        self.is_damped = has_flapped && !context.spec.connections_persist;
+        context.change = Some(ConnectionChange { reason: Some(reason.clone()), has_failed: false });
+    }
+
+    /// Handles the end of the connector.
+    pub(super) fn handle_stop(&mut self, reason: &Reason, context: &mut Context<'_>) {
+        self.abort(context.now);
+        self.invalidate(reason, context);
+        // Whether the node can be reached is unknown until the next attempt.
+        self.down_since = None;
+    }
+
+    /// Discards the earlier reports of the connector.
+    pub(super) fn invalidate(&mut self, reason: &Reason, context: &mut Context<'_>) {
+        if !context.spec.connections_persist {
+            self.handle_down(reason, context);
+        } else if matches!(self.state, State::Up | State::Disconnecting { .. }) {
+            self.state =
+                State::Unknown { until: later(context.now.instant, UNKNOWN_MAX), is_restored: false };
+            context.change = Some(ConnectionChange { reason: Some(reason.clone()), has_failed: false });
+        }
+    }
+
+    /// Makes the transitions that follow from the demand and from the time. It runs after each input.
+    pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
+        let now = context.now;
+        let has_moved = context.spec.uses_addresses && self.wanted == Wanted::Yes && self.has_moved();
+        let must_end = has_moved || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
+        let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
+        match self.state {
+            State::Connecting if must_end => self.abort(now),
+            State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
+            State::Up if must_end => {
+                (self.state, self.failures) = (State::Disconnecting { due: now.instant }, 0)
+            }
+            State::Disconnecting { .. } if !must_end && !is_ending => {
+                (self.state, self.failures) = (State::Up, 0)
+            }
+            // A connection in an unknown state is ended only after the connector has confirmed that it exists.
+            _ => {}
+        }
+        if self.state == State::Up && self.timeout().is_some_and(|stable| stable <= now.instant) {
+            self.set_stable(now);
+            context.change = Some(ConnectionChange::default());
+        }
+    }
+
+    /// Handles [`IndexKeys::timeout`]. [`Connection::reconcile`] handles the end of flap damping.
+    pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
+        if matches!(self.state, State::Unknown { .. }) {
+            self.handle_down(&"its connector restarted and does not list it".into(), context);
+        }
+    }
+
+    pub(super) fn index_keys(&self) -> IndexKeys {
+        let due = match (self.state, self.wanted, self.in_flight) {
+            (State::Down { due }, Wanted::Yes, None) | (State::Disconnecting { due }, _, None) => Some(due),
+            _ => None,
+        };
+        IndexKeys {
+            first: due.filter(|_| self.failures == 0),
+            retry: due.filter(|_| self.failures > 0),
+            timeout: self.timeout(),
+            in_flight: self.in_flight.map(|(id, _)| id),
+            is_unmanaged: self.is_up() && self.ownership != Ownership::Managed,
+            is_soliciting: matches!(self.state, State::Soliciting { .. }),
+        }
+    }
+
+    /// Whether the connector can drop this entry: the connection does not exist, and no topology wants it.
+    pub(super) fn is_obsolete(&self) -> bool {
+        !self.is_up() && self.wanted == Wanted::No && self.in_flight.is_none()
+    }
+
+    /// Whether a list of all connections changes this one. A list that was requested before the last
+    /// transition is outdated.
+    pub(super) fn is_changed_by_list(&self, is_listed: bool, requested_at: Option<Instant>) -> bool {
+        let is_outdated = requested_at.is_some() && self.last_transition >= requested_at;
+        match self.state {
+            State::Unknown { .. } => true,
+            _ => !is_outdated && is_listed != self.is_up(),
+        }
+    }
+
+    /// Whether the connection was up before the daemon restarted, and the connector has not reported it since.
+    pub(super) fn is_restored(&self) -> bool {
+        matches!(self.state, State::Unknown { is_restored: true, .. })
+    }
+
+    /// Whether a strategy should request the heartbeat for which the next attempt waits.
+    pub(super) fn deserves_solicitation(&self) -> bool {
+        self.failures <= SOLICITED_FAILURES_MAX
+    }
+
+    pub(super) fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    pub(super) fn is_connect_in_flight(&self) -> bool {
+        matches!(self.in_flight, Some((_, OperationKind::Connect)))
     }
 
     pub(crate) fn has_been_up(&self) -> bool {
-        self.turned_at.is_some()
+        self.last_transition.is_some()
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
@@ -134,87 +440,111 @@ impl Connection {
         }
     }
 
-    /// Returns the state that members show. Only the first attempt is shown as `connecting`, so that later attempts
-    /// cause no events.
-    pub(crate) fn shown(&self) -> ConnectionState {
+    /// Returns the state that the member shows, since when, and why it is not up. Only the first attempt is
+    /// shown as `connecting`, and a restored connection as `up`. So retries and restarts cause no events.
+    pub(crate) fn shown(&self) -> (ConnectionState, SystemTime, Option<Reason>) {
+        (self.shown_state(), self.since, self.reason.clone())
+    }
+
+    /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have stopped.
+    pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
+        let is_unknown = matches!(self.state, State::Unknown { .. });
+        let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {
+            (State::Down { due }, Wanted::Yes) => (Some(now.wall_at(due)), false),
+            (State::Down { .. }, Wanted::Keep) => (None, is_silent),
+            (state, _) => (None, matches!(state, State::Soliciting { .. })),
+        };
+        ConnectionDetails {
+            connector: Arc::clone(connector),
+            state: if is_unknown { ConnectionState::Unknown } else { self.shown_state() },
+            since: self.since,
+            failures: self.failures,
+            attempts: self.attempts.iter().cloned().collect(),
+            next_attempt,
+            awaits_heartbeat,
+            retained_reason: match &self.ownership {
+                Ownership::Retained(reason) => Some(reason.clone()),
+                Ownership::Managed | Ownership::Unmanaged => None,
+            },
+        }
+    }
+
+    fn shown_state(&self) -> ConnectionState {
         match self.state {
-            State::Unknown { .. } if !self.is_restored => ConnectionState::Unknown,
-            State::Up | State::Disconnecting { .. } | State::Unknown { .. } if !self.is_unstable => {
-                ConnectionState::Up
-            }
-            State::Down { .. } | State::Soliciting { .. } | State::Connecting
-                if self.reason.is_none() && self.wanted == Wanted::Yes =>
-            {
+            State::Unknown { is_restored: false, .. } => ConnectionState::Unknown,
+            _ if self.is_up() && !self.is_damped => ConnectionState::Up,
+            _ if !self.is_up() && self.reason.is_none() && self.wanted == Wanted::Yes => {
                 ConnectionState::Connecting
             }
             _ => ConnectionState::Down,
         }
     }
 
+    /// Whether the connection exists, according to the last report of the connector.
+    fn is_up(&self) -> bool {
+        matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
+    }
+
     /// Whether the last attempt used an address that the node no longer has.
-    pub(crate) fn has_moved(&self) -> bool {
+    fn has_moved(&self) -> bool {
         let is_old = |address| !self.addresses.contains(address);
         self.dialled.as_ref().is_some_and(|dialled| dialled.iter().any(is_old))
     }
 
-    /// Whether the time is over after which an unstable connection counts as up. The connector may have stopped meanwhile, or
-    /// the connection was to be ended.
-    pub(crate) fn has_lasted(&self, now: Instant) -> bool {
-        self.state == State::Up && self.timer().is_some_and(|due| due <= now)
+    fn stable_at(&self) -> Option<Instant> {
+        self.last_transition.map(|at| later(at, STABLE_AFTER))
     }
 
-    /// Returns when the state changes without any input.
-    pub(crate) fn timer(&self) -> Option<Instant> {
+    fn timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Unknown { until } => Some(until),
-            State::Up if self.is_unstable => self.turned_at.map(|at| later(at, STABLE_AFTER)),
+            State::Unknown { until, .. } => Some(until),
+            State::Up if self.is_damped => self.stable_at(),
             _ => None,
         }
     }
 
-    pub(crate) fn set_up(&mut self, now: Now) {
-        if !self.is_up() {
-            self.turned_at = Some(now.instant);
-            if !self.is_unstable {
-                self.since = now.wall;
-            }
-        }
-        self.state = State::Up;
-        self.is_restored = false;
-        self.down_since = None;
-        if !self.is_unstable {
-            self.reason = None;
+    fn retry_at(&self, context: &mut Context<'_>) -> Instant {
+        later(context.now.instant, context.spec.retry.wait(self.failures, context.random.f64()))
+    }
+
+    /// Gives up the operation in flight, without counting a failure. The connector cancels it.
+    fn abort(&mut self, now: Now) {
+        self.in_flight = None;
+        if self.state == State::Connecting {
+            self.state = State::Down { due: now.instant };
         }
     }
 
-    /// Marks the connection as stable, because it has lasted long enough or the node has started again.
-    pub(crate) fn set_stable(&mut self, now: Now) {
-        self.failures = 0;
-        if std::mem::take(&mut self.is_unstable) && self.state == State::Up {
-            self.since = now.wall;
-            self.reason = None;
-        }
+    /// Counts a failed operation, and returns when to repeat it.
+    fn fail(&mut self, reason: &Reason, context: &mut Context<'_>) -> Instant {
+        self.record(Some(reason.clone()), context.now);
+        self.failures = self.failures.saturating_add(1);
+        self.retry_at(context)
     }
 
-    /// Marks the connection as down.
-    pub(crate) fn set_down(&mut self, reason: Reason, now: Now) {
-        if self.shown() != ConnectionState::Down {
-            self.since = now.wall;
-        }
-        if self.is_up() {
-            self.turned_at = Some(now.instant);
-        }
-        self.reason = Some(reason);
-        self.is_restored = false;
-        self.down_since.get_or_insert(now);
-        self.state = State::Down { due: now.instant };
-    }
-
-    /// Stores the result of an attempt.
-    pub(crate) fn record(&mut self, failure: Option<Reason>, now: Now) {
+    fn record(&mut self, failure: Option<Reason>, now: Now) {
         if self.attempts.len() >= ATTEMPTS_KEPT_MAX {
             self.attempts.pop_front();
         }
         self.attempts.push_back(Attempt { at: now.wall, failure });
+    }
+
+    fn set_down(&mut self, reason: &Reason, due: Instant, now: Now) {
+        if self.shown_state() != ConnectionState::Down {
+            self.since = now.wall;
+        }
+        if self.is_up() {
+            self.last_transition = Some(now.instant);
+        }
+        self.down_since.get_or_insert(now);
+        (self.state, self.reason) = (State::Down { due }, Some(reason.clone()));
+    }
+
+    /// Resets the back-off, and ends flap damping.
+    fn set_stable(&mut self, now: Now) {
+        self.failures = 0;
+        if mem::take(&mut self.is_damped) && self.state == State::Up {
+            (self.since, self.reason) = (now.wall, None);
+        }
     }
 }

@@ -1,131 +1,96 @@
-//! One connector: its connections, and the operations that make and end them.
+//! One connector: its connections, and the schedule of the operations that make and end them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Instant,
+    mem,
+    time::{Duration, Instant},
 };
 
 use super::{
-    connection::{Connection, OperationKind, Reachability, State, Wanted},
+    connection::{
+        Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Reachability, Wanted,
+    },
+    interface::{
+        CONNECTIONS_MAX, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
+    },
     queue::Queue,
-    types::{ConnectorSpec, Dials, Effect, OperationId},
 };
-use crate::{member::Health, name::NodeName, reason::Reason, time::Now};
+use crate::{
+    member::MemberTopology,
+    name::NodeName,
+    node::Node,
+    reason::Reason,
+    status::Health,
+    time::{Now, later},
+};
 
-/// Number of failures after which attempts wait for regular heartbeats. A node that always refuses connections then
-/// causes no additional traffic.
-const SOLICITED_FAILURES_MAX: u32 = 4;
-
-/// A connection whose shown state has changed.
-#[derive(Debug)]
-pub(crate) struct ConnectionChange {
-    pub(crate) node: NodeName,
-    pub(crate) reason: Option<Reason>,
-    /// Whether an attempt failed for the first time or for a new reason.
-    pub(crate) has_failed: bool,
-}
-
-/// Requirements of the topologies for the connection to a node.
-#[derive(Debug, Clone)]
-pub(crate) struct Demand {
-    pub(crate) wanted: Wanted,
-    pub(crate) addresses: Arc<[String]>,
-    /// Whether there is new information about the node, so that an attempt starts immediately.
-    pub(crate) is_news: bool,
-    /// Whether the node has started again or is ready again, so that its next connection counts as up immediately.
-    pub(crate) is_fresh: bool,
-}
-
-#[derive(Debug)]
-pub(super) struct Operation {
-    pub(super) node: NodeName,
-    pub(super) submitted: Instant,
-}
-
-/// Requests for the list of connections.
-#[derive(Debug, Default)]
-pub(super) struct ListRequests {
-    pub(super) pending: Option<(OperationId, Instant)>,
-    pub(super) due: Option<Instant>,
-    pub(super) failures: u32,
-}
+/// Time after which an operation no longer counts for [`ConnectorSpec::dials_max`], so that attempts to dead
+/// nodes do not delay living ones. This is the connection attempt delay of Happy Eyeballs
+/// ([RFC 8305, section 5](https://www.rfc-editor.org/rfc/rfc8305#section-5)).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// Shortest time between two requests for the list of connections, whatever a plugin declares.
+const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Connector {
     pub(crate) spec: ConnectorSpec,
-    pub(crate) is_running: bool,
     /// Why the connector cannot work now.
     pub(crate) unavailable: Option<Reason>,
     /// A problem of the connector, although it works.
-    pub(crate) trouble: Option<(Health, Reason)>,
+    pub(crate) problem: Option<(Health, Reason)>,
     /// Whether the local node is leaving, so that no connections are made.
     pub(crate) is_draining: bool,
     pub(crate) dials: Dials,
-    pub(crate) effects: Vec<Effect>,
-    pub(crate) changes: Vec<ConnectionChange>,
-    pub(super) random: fastrand::Rng,
+    pub(crate) is_running: bool,
     pub(crate) generation: u64,
-    pub(super) connections: BTreeMap<NodeName, Connection>,
+    random: fastrand::Rng,
+    connections: BTreeMap<NodeName, Connection>,
+    index: Index,
+    /// Operations in flight with their node and their start. The oldest is first, and has the next deadline.
+    in_flight: BTreeMap<OperationId, (NodeName, Instant)>,
+    last_operation: u64,
+    lists: ListRequests,
+    effects: Vec<Effect>,
+    /// Last change of each connection. Earlier ones are not shown.
+    changes: BTreeMap<NodeName, ConnectionChange>,
+}
+
+/// Connections by their [`IndexKeys`], so that no input has to visit all connections.
+#[derive(Debug, Default)]
+struct Index {
+    first: Queue,
+    retries: Queue,
+    timeouts: Queue,
     unmanaged: BTreeSet<NodeName>,
-    /// Nodes whose connection is in the state [`State::Soliciting`].
-    pub(super) solicited: BTreeSet<NodeName>,
-    /// Running operations, in the order in which they started.
-    pub(super) operations: BTreeMap<OperationId, Operation>,
-    pub(super) last_operation: u64,
-    pub(super) lists: ListRequests,
-    /// Connections to make or end immediately, and connections to attempt again.
-    pub(super) immediate: Queue,
-    pub(super) retries: Queue,
-    pub(super) timers: Queue,
+    soliciting: BTreeSet<NodeName>,
 }
 
-/// Times under which a connection is in the queues.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Places {
-    immediate: Option<Instant>,
-    retry: Option<Instant>,
-    timer: Option<Instant>,
-    is_unmanaged: bool,
-    is_solicited: bool,
-}
-
-impl Places {
-    fn of(connection: &Connection) -> Self {
-        let is_free = connection.operation.is_none();
-        let due = match (connection.state, connection.wanted) {
-            (State::Down { due }, Wanted::Yes) | (State::Disconnecting { due }, _) if is_free => Some(due),
-            _ => None,
-        };
-        let (immediate, retry) = if connection.failures == 0 { (due, None) } else { (None, due) };
-        let is_unmanaged = connection.is_up() && !connection.is_managed;
-        let is_solicited = matches!(connection.state, State::Soliciting { .. });
-        Self { immediate, retry, timer: connection.timer(), is_unmanaged, is_solicited }
-    }
+/// Periodic requests for the list of connections, which repair lost events.
+#[derive(Debug, Default)]
+struct ListRequests {
+    in_flight: Option<(OperationId, Instant)>,
+    due: Option<Instant>,
+    failures: u32,
 }
 
 impl Connector {
     pub(crate) fn new(spec: ConnectorSpec, seed: u64) -> Self {
         Self {
             spec,
-            is_running: false,
             unavailable: None,
-            trouble: None,
+            problem: None,
             is_draining: false,
             dials: Dials::default(),
-            effects: Vec::new(),
-            changes: Vec::new(),
-            random: fastrand::Rng::with_seed(seed),
+            is_running: false,
             generation: 0,
+            random: fastrand::Rng::with_seed(seed),
             connections: BTreeMap::new(),
-            unmanaged: BTreeSet::new(),
-            solicited: BTreeSet::new(),
-            operations: BTreeMap::new(),
+            index: Index::default(),
+            in_flight: BTreeMap::new(),
             last_operation: 0,
             lists: ListRequests::default(),
-            immediate: Queue::default(),
-            retries: Queue::default(),
-            timers: Queue::default(),
+            effects: Vec::new(),
+            changes: BTreeMap::new(),
         }
     }
 
@@ -135,56 +100,306 @@ impl Connector {
 
     /// Returns the nodes with a connection that no topology reports.
     pub(crate) fn unmanaged(&self) -> &BTreeSet<NodeName> {
-        &self.unmanaged
+        &self.index.unmanaged
     }
 
     /// Returns the nodes from which a strategy should request a heartbeat.
     pub(crate) fn solicited(&self) -> impl Iterator<Item = &NodeName> {
-        let is_worthwhile = |connection: &Connection| connection.failures <= SOLICITED_FAILURES_MAX;
-        self.solicited.iter().filter(move |node| self.connections.get(*node).is_some_and(is_worthwhile))
+        let deserves =
+            |node: &&NodeName| self.connections.get(*node).is_some_and(Connection::deserves_solicitation);
+        self.index.soliciting.iter().filter(deserves)
     }
 
     pub(crate) fn reachability(&self, node: &NodeName) -> Reachability {
         self.connections.get(node).map_or(Reachability::Unknown, Connection::reachability)
     }
 
-    /// Changes a connection, and updates the queues.
-    pub(super) fn update<R>(
-        &mut self,
-        node: &NodeName,
-        change: impl FnOnce(&mut Connection) -> R,
-    ) -> Option<R> {
-        let connection = self.connections.get_mut(node)?;
-        let old = Places::of(connection);
-        let result = change(connection);
-        let new = Places::of(connection);
-        self.index(node, old, new);
-        Some(result)
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        mem::take(&mut self.effects)
     }
 
-    pub(crate) fn insert(&mut self, node: &NodeName, connection: Connection) {
-        let places = Places::of(&connection);
-        self.connections.insert(node.clone(), connection);
-        self.index(node, Places::default(), places);
+    pub(crate) fn take_changes(&mut self) -> BTreeMap<NodeName, ConnectionChange> {
+        mem::take(&mut self.changes)
     }
 
-    /// Removes a connection, and cancels its operation.
+    /// Restores a connection after a restart of the daemon. Of several topologies, the first one counts.
+    pub(crate) fn restore(&mut self, node: &NodeName, saved: &MemberTopology, now: Now) {
+        if !self.connections.contains_key(node) {
+            self.connections.insert(node.clone(), Connection::new(now));
+            self.update(node, now, |connection, context| connection.restore(saved, context));
+        }
+    }
+
+    /// Sets whether the topologies want a connection to a node, and at which addresses.
+    pub(crate) fn handle_demand(&mut self, node: &NodeName, demand: Demand, now: Now) {
+        if demand.wanted != Wanted::No {
+            self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
+        }
+        self.update(node, now, |connection, _| connection.handle_demand(demand, now));
+    }
+
+    /// Forgets a connection without ending it, and cancels its operation.
     pub(crate) fn remove(&mut self, node: &NodeName) {
         if let Some(connection) = self.connections.remove(node) {
-            self.index(node, Places::of(&connection), Places::default());
-            if let Some((operation, _)) = connection.operation {
-                self.cancel(operation);
+            self.reindex(node, connection.index_keys(), IndexKeys::default());
+        }
+    }
+
+    /// Handles an event of the connector. Connections to the `local` node are ignored.
+    pub(crate) fn handle_input(&mut self, input: ConnectorInput, local: Option<&NodeName>, now: Now) {
+        match input {
+            ConnectorInput::Started => self.handle_start(now),
+            ConnectorInput::Stopped { reason } => self.handle_stop(reason, now),
+            _ if !self.is_running => {}
+            ConnectorInput::Completed { operation, outcome } => self.handle_outcome(operation, outcome, now),
+            ConnectorInput::Changed { generation, node, state } => {
+                if self.handle_generation(generation, now) && Some(&node) != local {
+                    match state {
+                        Ok(()) => self.handle_up(&node, now),
+                        Err(reason) => self.handle_down(&node, &reason, now),
+                    }
+                }
+            }
+            ConnectorInput::Listed { generation, operation, mut nodes } => {
+                if self.handle_generation(generation, now) {
+                    nodes.retain(|node| Some(node) != local);
+                    self.handle_list(operation, nodes, now);
+                } else if let Some(operation) = operation {
+                    let reason = "the list is of an earlier generation of connections".into();
+                    self.handle_outcome(operation, Outcome::Failed(reason), now);
+                }
+            }
+            ConnectorInput::Availability(state) => self.unavailable = state.err(),
+            ConnectorInput::Health(problem) => self.problem = problem,
+        }
+    }
+
+    /// Starts the operations that are due, up to the limit. `is_allowed` receives a node and the time at which
+    /// its attempt became due. If it returns false, the attempt waits for [`Connector::resume`].
+    pub(crate) fn start_due(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
+        // The newest first attempt goes first, so that a new node does not wait behind a backlog of dead ones.
+        while self.next_start().is_some_and(|due| due <= now.instant)
+            && let Some(node) = self
+                .index
+                .first
+                .newest(now.instant)
+                .or_else(|| self.index.retries.oldest(now.instant))
+                .cloned()
+        {
+            let (connector, deadline) = (self.spec.id, self.spec.deadline);
+            let operation = OperationId(self.last_operation.saturating_add(1));
+            let effect = self.update(&node, now, |connection, _| {
+                Some(match connection.start(operation, |due| is_allowed(&node, due))? {
+                    OperationKind::Connect => {
+                        let addresses = connection.addresses().iter();
+                        let node = addresses.fold(Node::new(node.clone()), |node, at| node.address(at));
+                        Effect::Connect { connector, operation, node, deadline }
+                    }
+                    OperationKind::Disconnect => {
+                        Effect::Disconnect { connector, operation, node: node.clone(), deadline }
+                    }
+                })
+            });
+            if let Some(effect) = effect.flatten() {
+                self.last_operation = operation.0;
+                self.in_flight.insert(operation, (node, now.instant));
+                self.effects.push(effect);
             }
         }
     }
 
-    fn index(&mut self, node: &NodeName, old: Places, new: Places) {
-        self.immediate.reschedule(node, old.immediate, new.immediate);
-        self.retries.reschedule(node, old.retry, new.retry);
-        self.timers.reschedule(node, old.timer, new.timer);
+    /// Schedules the attempts that waited for a heartbeat, and are allowed now.
+    pub(crate) fn resume(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
+        for node in self.index.soliciting.clone() {
+            self.update(&node, now, |connection, _| connection.resume(|due| is_allowed(&node, due)));
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let deadline = self.next_deadline().map(|(deadline, _)| deadline);
+        [self.next_start(), self.index.timeouts.next_due(), deadline, self.lists.due]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        while let Some((_, operation)) = self.next_deadline().filter(|(deadline, _)| *deadline <= now.instant)
+        {
+            self.effects.push(Effect::Cancel { connector: self.spec.id, operation });
+            let reason = format!("the connector did not answer within {:?}", self.spec.deadline);
+            self.handle_outcome(operation, Outcome::Failed(reason.into()), now);
+        }
+        while let Some(node) = self.index.timeouts.oldest(now.instant).cloned() {
+            self.update(&node, now, Connection::handle_timeout);
+        }
+        if self.lists.due.is_some_and(|due| due <= now.instant) {
+            self.request_list(now);
+        }
+    }
+
+    /// Returns when the next operation can start.
+    fn next_start(&self) -> Option<Instant> {
+        if !self.is_running || self.unavailable.is_some() || self.is_draining {
+            return None;
+        }
+        let due = self.index.first.next_due().into_iter().chain(self.index.retries.next_due()).min()?;
+        let last_slot = self.in_flight.values().rev().nth(self.spec.dials_max.saturating_sub(1));
+        Some(last_slot.map_or(due, |(_, started)| due.max(*started + ATTEMPT_DELAY)))
+    }
+
+    /// Returns the operation whose grace period ends first, with that time.
+    fn next_deadline(&self) -> Option<(Instant, OperationId)> {
+        let oldest = self.in_flight.first_key_value().map(|(id, (_, started))| (*id, *started));
+        let (id, started) = oldest.into_iter().chain(self.lists.in_flight).min()?;
+        Some((later(started, self.spec.deadline.saturating_add(OUTCOME_GRACE)), id))
+    }
+
+    fn handle_start(&mut self, now: Now) {
+        if self.is_running {
+            self.handle_stop("the connector was started again".into(), now);
+        }
+        (self.is_running, self.unavailable, self.generation) = (true, None, 0);
+        self.request_list(now);
+    }
+
+    fn handle_stop(&mut self, reason: Reason, now: Now) {
+        (self.is_running, self.problem, self.lists) = (false, None, ListRequests::default());
+        // The operations have ended with the connector, so they are not cancelled.
+        self.in_flight.clear();
+        self.update_all(now, |connection, context| connection.handle_stop(&reason, context));
+        self.unavailable = Some(reason);
+    }
+
+    /// Returns whether a report of this generation is current. A new generation invalidates earlier reports.
+    fn handle_generation(&mut self, generation: u64, now: Now) -> bool {
+        if generation > self.generation && self.generation != 0 {
+            let reason = "its connector began a new generation of connections".into();
+            self.update_all(now, |connection, context| connection.invalidate(&reason, context));
+        }
+        self.generation = self.generation.max(generation);
+        generation == self.generation
+    }
+
+    fn handle_outcome(&mut self, operation: OperationId, outcome: Outcome, now: Now) {
+        if self.lists.in_flight.take_if(|(id, _)| *id == operation).is_some() {
+            return self.handle_missing_list(&outcome, now);
+        }
+        let Some((node, _)) = self.in_flight.remove(&operation) else { return };
+        if self.connections.get(&node).is_some_and(Connection::is_connect_in_flight) {
+            self.dials.count(&outcome);
+        }
+        self.update(&node, now, |connection, context| connection.handle_outcome(outcome, context));
+    }
+
+    fn handle_up(&mut self, node: &NodeName, now: Now) {
+        if self.connections.len() < CONNECTIONS_MAX {
+            self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
+        }
+        self.update(node, now, Connection::handle_up);
+    }
+
+    fn handle_down(&mut self, node: &NodeName, reason: &Reason, now: Now) {
+        self.update(node, now, |connection, context| connection.handle_down(reason, context));
+    }
+
+    /// Requests the list of connections, unless a request is in flight.
+    fn request_list(&mut self, now: Now) {
+        self.lists.due = self.spec.list_interval.map(|wait| later(now.instant, wait.max(LIST_INTERVAL_MIN)));
+        if self.lists.due.is_some() && self.lists.in_flight.is_none() {
+            self.last_operation = self.last_operation.saturating_add(1);
+            let (operation, deadline) = (OperationId(self.last_operation), self.spec.deadline);
+            self.lists.in_flight = Some((operation, now.instant));
+            self.effects.push(Effect::List { connector: self.spec.id, operation, deadline });
+        }
+    }
+
+    /// Handles a complete list of the connections. The answer to a request that has timed out is ignored.
+    fn handle_list(&mut self, request: Option<OperationId>, mut nodes: BTreeSet<NodeName>, now: Now) {
+        let requested_at = self.lists.in_flight.take_if(|(id, _)| Some(*id) == request).map(|(_, at)| at);
+        match (request, requested_at) {
+            (Some(_), None) => return,
+            (Some(_), Some(_)) => self.lists.failures = 0,
+            (None, _) => {}
+        }
+        let mut lost = Vec::new();
+        for (node, connection) in &self.connections {
+            let is_listed = nodes.contains(node);
+            if !connection.is_changed_by_list(is_listed, requested_at) {
+                nodes.remove(node);
+            } else if !is_listed {
+                lost.push(node.clone());
+            }
+        }
+        for node in &nodes {
+            self.handle_up(node, now);
+        }
+        for node in &lost {
+            self.handle_down(node, &"the connector does not list it any more".into(), now);
+        }
+    }
+
+    /// Handles a request that returned no list. If the request succeeded, the connector cannot list connections.
+    fn handle_missing_list(&mut self, outcome: &Outcome, now: Now) {
+        if *outcome == Outcome::Done {
+            (self.spec.list_interval, self.lists.due) = (None, None);
+            let reason =
+                "its connector cannot detect whether the connection survived the restart of the daemon";
+            self.update_all(now, |connection, context| {
+                if connection.is_restored() {
+                    connection.handle_down(&reason.into(), context);
+                }
+            });
+        } else {
+            self.lists.failures = self.lists.failures.saturating_add(1);
+            let retry = later(now.instant, self.spec.retry.wait(self.lists.failures, self.random.f64()));
+            self.lists.due = self.lists.due.map(|due| due.min(retry));
+        }
+    }
+
+    fn update_all(&mut self, now: Now, input: impl Fn(&mut Connection, &mut Context<'_>)) {
+        let nodes: Vec<_> = self.connections.keys().cloned().collect();
+        for node in &nodes {
+            self.update(node, now, &input);
+        }
+    }
+
+    /// Passes an input to a connection, if it exists. All inputs take this way, which keeps the index current.
+    fn update<R>(
+        &mut self,
+        node: &NodeName,
+        now: Now,
+        input: impl FnOnce(&mut Connection, &mut Context<'_>) -> R,
+    ) -> Option<R> {
+        let connection = self.connections.get_mut(node)?;
+        let mut context = Context {
+            spec: &self.spec,
+            is_running: self.is_running,
+            is_available: self.unavailable.is_none(),
+            random: &mut self.random,
+            now,
+            change: None,
+        };
+        let old = connection.index_keys();
+        let result = input(connection, &mut context);
+        connection.reconcile(&mut context);
+        self.changes.extend(context.change.map(|change| (node.clone(), change)));
+        let new = connection.index_keys();
+        if connection.is_obsolete() {
+            self.connections.remove(node);
+        }
+        self.reindex(node, old, new);
+        Some(result)
+    }
+
+    /// Moves a connection in the index, and cancels an operation that the connection has given up.
+    fn reindex(&mut self, node: &NodeName, old: IndexKeys, new: IndexKeys) {
+        self.index.first.reschedule(node, old.first, new.first);
+        self.index.retries.reschedule(node, old.retry, new.retry);
+        self.index.timeouts.reschedule(node, old.timeout, new.timeout);
         for (set, was_in, is_in) in [
-            (&mut self.unmanaged, old.is_unmanaged, new.is_unmanaged),
-            (&mut self.solicited, old.is_solicited, new.is_solicited),
+            (&mut self.index.unmanaged, old.is_unmanaged, new.is_unmanaged),
+            (&mut self.index.soliciting, old.is_soliciting, new.is_soliciting),
         ] {
             if is_in && !was_in {
                 set.insert(node.clone());
@@ -192,95 +407,10 @@ impl Connector {
                 set.remove(node);
             }
         }
-    }
-
-    pub(super) fn changed(&mut self, node: &NodeName, reason: Option<&Reason>) {
-        self.changes.push(ConnectionChange {
-            node: node.clone(),
-            reason: reason.cloned(),
-            has_failed: false,
-        });
-    }
-
-    /// Sets whether the topologies want a connection to a node, and at which addresses.
-    pub(crate) fn demand(&mut self, node: &NodeName, demand: Demand, now: Now) {
-        let Demand { wanted, addresses, is_news, is_fresh } = demand;
-        if !self.connections.contains_key(node) {
-            if wanted == Wanted::No {
-                return;
-            }
-            self.insert(node, Connection::new(State::Down { due: now.instant }, wanted, now));
-        }
-        self.update(node, |connection| {
-            connection.wanted = wanted;
-            if let State::Soliciting { due } = connection.state {
-                connection.state = State::Down { due };
-            }
-            // A description without addresses does not mean that the node has moved.
-            if !addresses.is_empty() && connection.addresses != addresses {
-                connection.addresses = addresses;
-            }
-            if wanted != Wanted::No {
-                connection.is_managed = true;
-                connection.retained = None;
-            }
-            if is_news && let State::Down { due } = &mut connection.state {
-                *due = now.instant;
-                connection.failures = 0;
-            }
-            if is_fresh {
-                connection.set_stable(now);
-            }
-        });
-        if is_news
-            && let Some(Connection { state: State::Connecting, operation: Some((operation, _)), .. }) =
-                self.connections.get(node)
+        if let (Some(operation), None) = (old.in_flight, new.in_flight)
+            && self.in_flight.remove(&operation).is_some()
         {
-            // The attempt may wait for a packet that was lost while the node was down.
-            self.cancel(*operation);
-            self.give_up(node, now);
-        }
-        self.reconcile(node, now);
-    }
-
-    /// Brings the connection to a node in line with what the topologies want.
-    pub(super) fn reconcile(&mut self, node: &NodeName, now: Now) {
-        let Some(connection) = self.connections.get(node) else { return };
-        let (operation, is_managed) = (connection.operation, connection.is_managed);
-        let is_ending = matches!(operation, Some((_, OperationKind::Disconnect)));
-        let has_moved =
-            self.spec.uses_addresses && connection.wanted == Wanted::Yes && connection.has_moved();
-        let state = match (connection.state, connection.wanted) {
-            (State::Connecting, Wanted::No) => return self.remove(node),
-            (State::Down { .. }, Wanted::No) if operation.is_none() => return self.remove(node),
-            (State::Connecting, Wanted::Yes) if has_moved => {
-                if let Some((operation, _)) = operation {
-                    self.cancel(operation);
-                }
-                State::Down { due: now.instant }
-            }
-            (State::Down { due }, Wanted::Yes) if has_moved => State::Down { due: due.min(now.instant) },
-            (State::Up, Wanted::No) if is_managed => State::Disconnecting { due: now.instant },
-            (State::Up, Wanted::Yes) if has_moved => State::Disconnecting { due: now.instant },
-            (State::Disconnecting { .. }, Wanted::Yes | Wanted::Keep) if !is_ending && !has_moved => {
-                State::Up
-            }
-            // A connection in an unknown state is ended only after the connector has confirmed that it exists.
-            (state, _) => state,
-        };
-        let has_lasted = self.update(node, |connection| {
-            if state != connection.state && connection.is_up() {
-                connection.failures = 0;
-            }
-            connection.state = state;
-            let has_lasted = connection.has_lasted(now.instant);
-            if has_lasted {
-                connection.set_stable(now);
-            }
-            has_lasted
-        });
-        if has_lasted == Some(true) {
-            self.changed(node, None);
+            self.effects.push(Effect::Cancel { connector: self.spec.id, operation });
         }
     }
 }

@@ -1,27 +1,22 @@
-//! Connections to the nodes: their states, the attempts to make them, and the operations of the connectors.
+//! Connections to the nodes. `connection` is the state machine of one node. `connector` schedules the
+//! operations of all its connections, and `interface` has the messages that it exchanges with the daemon.
 //!
-//! The first attempt for a node starts immediately, however many other attempts are in progress. Later attempts follow
-//! with a growing back-off, indefinitely. If a connection ended within [`STABLE_AFTER`], the back-off is not reset, and
-//! the next connection counts as up only after that time: a proxy can accept connections for a dead node. Connections
-//! that persist count immediately, because their owner, such as an Erlang node, has completed a handshake.
-//!
-//! Where nodes announce themselves, an attempt that is due waits for the next announcement of its node.
+//! The first attempt for a node starts immediately. Later attempts follow with exponential back-off,
+//! indefinitely, because most sources do not report that a node is reachable again.
 
 mod connection;
 mod connector;
-mod events;
+mod interface;
 mod queue;
-mod schedule;
-mod types;
 
 pub use self::{
     connection::STABLE_AFTER,
-    types::{
+    interface::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
         OperationId, Outcome, UNKNOWN_MAX,
     },
 };
 pub(crate) use self::{
-    connection::{Connection, Reachability, State, Wanted},
-    connector::{ConnectionChange, Connector, Demand},
+    connection::{Connection, ConnectionChange, Demand, Reachability, Recovery, Wanted},
+    connector::Connector,
 };

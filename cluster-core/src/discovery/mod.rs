@@ -24,5 +24,5 @@ pub use self::{
 pub(crate) use self::{
     report::Accepted,
     reported_node::{Absence, ReportedNode},
-    topology::{NodeChange, Recovery, Topology},
+    topology::{NodeChange, Topology},
 };

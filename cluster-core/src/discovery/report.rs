@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
-    topology::{Answer, CompleteAnswer, NodeChange, Recovery, Topology},
+    topology::{Answer, CompleteAnswer, NodeChange, Topology},
 };
 use crate::{
+    connections::Recovery,
     name::{NodeName, TopologyName},
     node::{Node, NodeError, NodeRef},
     time::Now,
     view::{Changes, Completeness, NodeList, Report, View},
 };
 
-/// Maximum number of parts of a source.
+/// Maximum number of parts of a source, such as namespaces or DNS names. Each node has one bit for each part.
 pub const PARTS_MAX: usize = 64;
 
 /// Why a report was refused. The membership is unchanged, and the topology is degraded.
@@ -49,7 +50,7 @@ struct Difference {
     listed: Vec<Node>,
     /// Known nodes that are not in the list.
     missing: Vec<NodeName>,
-    /// The local node, if it is in the list and the last list did not contain the same.
+    /// The local node, if its entry in the list is new or has changed.
     local: Option<Node>,
 }
 
@@ -150,7 +151,7 @@ impl Topology {
         }
     }
 
-    /// Handles changes. A node in both lists is present.
+    /// Handles changes. If a node is in both lists, the upsert takes precedence over the removal.
     fn handle_changes(
         &mut self,
         changes: &Changes,
@@ -199,10 +200,10 @@ impl Topology {
         let mut difference = Difference::default();
         if let Some(last) = self.answers.get(part).and_then(|answer| answer.list.as_ref()) {
             let changes = nodes.changes_since(last);
-            for record in changes.named {
+            for record in changes.upserted {
                 difference.compare(record, self.find(record), part, local)?;
             }
-            let missing = changes.unnamed.into_iter().filter_map(|record| self.find(record));
+            let missing = changes.removed.into_iter().filter_map(|record| self.find(record));
             difference.missing.extend(missing.map(|known| known.node.name().clone()));
             return Ok(difference);
         }
@@ -283,8 +284,10 @@ impl Topology {
         }
     }
 
-    /// Returns how many new nodes the topology can take. Nodes that are not confirmed do not count, until there are as many
-    /// as the others may be.
+    /// Returns how many new nodes the topology can take.
+    ///
+    /// Only confirmed nodes count for `members_max`, so that a rollout can replace all nodes at the same time. Together
+    /// with the missing ones, the limit is twice that number. Silent nodes are evicted when room is needed.
     fn room(&self) -> usize {
         let (max, all) = (self.spec.members_max, self.nodes.len());
         let confirmed = all.saturating_sub(self.unconfirmed.len());
@@ -320,7 +323,7 @@ impl Difference {
     }
 }
 
-/// Returns what a new description shows about a known node.
+/// Returns whether a new description of a known node shows that it has recovered.
 fn recovery(known: &ReportedNode, node: &Node) -> Recovery {
     let incarnations = known.node.incarnation().zip(node.incarnation());
     if incarnations.is_some_and(|(old, new)| old != new) {

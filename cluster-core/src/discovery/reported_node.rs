@@ -5,12 +5,15 @@ use std::time::{Duration, Instant, SystemTime};
 use super::prune::PrunePolicy;
 use crate::{
     connections::Reachability,
-    explanation::{MissingCause, MissingNode},
     node::Node,
+    status::{MissingCause, MissingNode},
     time::Now,
 };
 
 /// Time that a node stays a member while it is down and its source receives no heartbeats from it.
+///
+/// A crashed node stays visible for an operator, and outlasts a reboot. Serf keeps a failed node for 24 hours
+/// (`reconnect_timeout`). This time is shorter, because containers return under new names.
 pub const FORGET_AFTER: Duration = Duration::from_hours(1);
 
 /// Parts of a source, one bit for each. A source without parts has one.
@@ -23,7 +26,7 @@ pub(crate) struct ReportedNode {
     pub(crate) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
-    /// Parts that report the node. If it is restored or its source was replaced: parts that have not answered without it yet.
+    /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
     pub(crate) status: Status,
 }
@@ -67,7 +70,7 @@ impl ReportedNode {
     /// Returns when the node is removed unless its source reports it again.
     pub(crate) fn removed_at(&self, prune: &PrunePolicy, reachability: Reachability) -> Option<Now> {
         let Status::Unconfirmed { absence, since } = self.status else { return None };
-        let by_time = |since: Now, down: Now| if down.instant > since.instant { down } else { since };
+        let latest = |since: Now, down: Now| if down.instant > since.instant { down } else { since };
         match (absence, reachability) {
             _ if prune.never => None,
             (Absence::Missing { .. }, Reachability::Down { .. }) => Some(since),
@@ -77,14 +80,14 @@ impl ReportedNode {
                 removed.filter(|removed| removed.instant < held.instant).or(Some(held))
             }
             (Absence::Silent, Reachability::Down { since: down }) => {
-                Some(by_time(since, down).later(FORGET_AFTER))
+                Some(latest(since, down).later(FORGET_AFTER))
             }
             (Absence::Silent, Reachability::Unknown) => Some(since.later(FORGET_AFTER)),
             (Absence::Silent, Reachability::Up) | (Absence::Restored | Absence::Replaced, _) => None,
         }
     }
 
-    /// Describes why the node is still there although its source does not confirm it.
+    /// Describes a node that its source does not confirm, for `explain` and the status.
     pub(crate) fn missing(&self, prune: &PrunePolicy, reachability: Reachability) -> Option<MissingNode> {
         let Status::Unconfirmed { absence, since } = self.status else { return None };
         let removed_at = self.removed_at(prune, reachability).map(|at| at.wall);
@@ -113,7 +116,7 @@ impl ReportedNode {
         Some(MissingNode { name, cause, reason, since: since.wall, removed_at })
     }
 
-    /// Skips time in which the source could not report.
+    /// Postpones the removal by a time in which the source could not report.
     pub(super) fn skip(&mut self, time: Duration) {
         if let Status::Unconfirmed { absence, since } = &mut self.status {
             *since = since.later(time);

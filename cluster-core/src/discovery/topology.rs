@@ -11,19 +11,19 @@ use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
 };
 use crate::{
-    connections::{ConnectorId, Reachability},
-    member::Health,
+    connections::{ConnectorId, Reachability, Recovery},
     name::{NodeName, TopologyName},
     node::Node,
     reason::Reason,
+    status::Health,
     time::{Now, later},
     view::NodeList,
 };
 
-/// Longest time between two searches for silent nodes. If a search is late, the daemon was frozen.
+/// Longest time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after an announcement in which an attempt to connect its node can start. Attempts may wait for `dials_max`, or
-/// for their connector.
+/// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait for
+/// `dials_max` or for its connector. After a longer wait, the address may belong to another node.
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Settings of a topology that concern the membership.
@@ -35,7 +35,7 @@ pub struct TopologySpec {
     pub connector: Option<ConnectorId>,
     /// When a member is removed that the strategy does not report any more.
     pub prune: PrunePolicy,
-    /// Number of nodes that the strategy may report. Further new nodes are ignored. Beyond this number, the nodes that have
+    /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored. Beyond this number, the nodes that have
     /// been silent longest are removed.
     pub members_max: usize,
 }
@@ -48,21 +48,22 @@ pub(crate) struct Topology {
     pub(super) unconfirmed: BTreeSet<NodeName>,
     /// Last answer of each part of the source, or of the source if it has no parts.
     pub(super) answers: Vec<Answer>,
-    /// The strategy has started, and has to report a list before it reports changes.
+    /// Whether the strategy has not reported a list since its start. Changes need a list as their base.
     pub(crate) awaits_list: bool,
-    /// The nodes of the source are known: each part of it has answered, or they were restored.
+    /// Whether the nodes of the source are known: each part of it has answered, or they were restored.
     pub(crate) has_answered: bool,
-    /// The source reports the local node as leaving.
+    /// Whether the source reports the local node as leaving. A draining node makes no connections.
     pub(crate) is_local_leaving: bool,
     /// Health that the strategy or its supervisor reported.
     pub(crate) health: (Health, Option<Reason>),
     /// Why the last report was refused.
     pub(crate) refusal: Option<Reason>,
-    /// Time after which a node is silent that was not reported again, if the last report has one.
+    /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
     pub(crate) ttl: Option<Duration>,
     /// Since when reports can arrive: the strategy runs, and the daemon was not frozen.
     listening_since: Option<Instant>,
-    /// Next search for silent nodes, and for nodes to remove. Never too late, but maybe too early.
+    /// Next search for silent nodes, and for nodes to remove. Both are lower bounds, so that a heartbeat does
+    /// not have to reschedule a timer.
     expiry_due: Option<Instant>,
     removal_due: Option<Instant>,
     /// When the strategy stopped. Until it runs again, no time passes for its nodes.
@@ -88,18 +89,6 @@ pub(crate) struct NodeChange {
     pub(crate) node: NodeName,
     pub(crate) recovery: Recovery,
     pub(crate) reason: Option<&'static str>,
-}
-
-/// Way in which a node has become available again. Each variant implies the earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Recovery {
-    None,
-    /// A node that was silent sends heartbeats.
-    Resumed,
-    /// It is ready again.
-    Ready,
-    /// It has started again.
-    Started,
 }
 
 impl NodeChange {
@@ -252,19 +241,19 @@ impl Topology {
         false
     }
 
-    /// Returns the parts that the strategy has named.
+    /// Returns the set of all parts that have sent a report.
     fn known_parts(&self) -> Parts {
         (0..self.answers.len()).fold(0, |parts, index| parts | 1 << index)
     }
 
-    /// Handles a complete answer without a node.
+    /// Handles a known node that a complete answer lacks.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, at } = answer;
         let known_parts = self.known_parts();
         let node = self.nodes.get_mut(name)?;
         let others = node.parts & !part & known_parts;
         if others != 0 {
-            // Another part reports the node, did last, or can still report it.
+            // The node belongs to another part, whose own answers decide.
             if !matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent)) {
                 node.parts = others;
             }
@@ -291,15 +280,13 @@ impl Topology {
         Some(NodeChange::new(name))
     }
 
-    // Time
-
-    /// Returns when something is due. Nothing is while the strategy does not run.
-    pub(crate) fn next_due(&self) -> Option<Instant> {
+    /// Returns the next deadline. A stopped strategy has none, because a failure must not remove nodes.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let due = self.expiry_due.into_iter().chain(self.removal_due).min();
         due.filter(|_| self.stopped_at.is_none())
     }
 
-    /// Looks at unconfirmed nodes again, because a connection has changed.
+    /// Recomputes the removals with the next time-out, because they depend on connections and settings.
     pub(crate) fn check_removals(&mut self, now: Instant) {
         if !self.unconfirmed.is_empty() {
             self.removal_due = Some(now);
@@ -384,8 +371,6 @@ impl Topology {
     fn removed_at(&self, node: &ReportedNode, reachability: Reachability) -> Option<Instant> {
         node.removed_at(&self.spec.prune, reachability).map(|at| at.instant)
     }
-
-    // The strategy
 
     /// Handles the end of the strategy.
     pub(crate) fn stop(&mut self, now: Instant) {

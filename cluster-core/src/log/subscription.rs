@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use super::{LogState, Shared, Start, segment::Batch, wakers::Place};
+use super::{LogState, Shared, Start, segment::Batch, wakers::Slot};
 use crate::event::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
@@ -36,7 +36,7 @@ pub struct Subscription<E, S> {
     shared: Arc<Shared<E, S>>,
     position: Position,
     /// Position of the waker that was stored last.
-    place: Option<Place>,
+    slot: Option<Slot>,
 }
 
 #[derive(Clone, Copy)]
@@ -110,7 +110,7 @@ impl<E, S> Subscription<E, S> {
                 (revision, Some(PendingResync { cursor, reason: None }))
             }
         };
-        Self { shared, position: Position { epoch, revision, pending }, place: None }
+        Self { shared, position: Position { epoch, revision, pending }, slot: None }
     }
 
     /// Returns the cursor after the last event that was returned. A new subscription with this cursor continues there.
@@ -181,7 +181,7 @@ impl<E, S: Clone> Subscription<E, S> {
             return Poll::Ready(None);
         }
         let waker = waker.unwrap_or_else(|| cx.waker().clone());
-        let replaced = state.wakers.insert(&mut self.place, waker);
+        let replaced = state.wakers.insert(&mut self.slot, waker);
         drop(state);
         drop(replaced);
         Poll::Pending
@@ -192,7 +192,7 @@ impl<E, S> Drop for Subscription<E, S> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.subscribers = state.subscribers.saturating_sub(1);
-        let waker = self.place.and_then(|place| state.wakers.remove(place));
+        let waker = self.slot.and_then(|slot| state.wakers.remove(slot));
         drop(state);
         drop(waker);
     }

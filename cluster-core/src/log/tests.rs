@@ -177,7 +177,7 @@ fn poll<E, S: Clone>(subscription: &mut Subscription<E, S>, waker: &Waker) -> Po
 }
 
 fn waker_places<E, S>(log: &Log<E, S>) -> usize {
-    log.shared().lock().wakers.places()
+    log.shared().lock().wakers.slots()
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn only_the_waker_of_the_last_poll_is_kept() {
     assert_eq!((first.count(), second.count()), (0, 1));
 }
 
-/// A dropped subscription frees the place of its waker. A place of an earlier round must not remove the waker that is
+/// A dropped subscription frees the slot of its waker. A slot of an earlier round must not remove the waker that is
 /// there now.
 #[test]
 fn a_dropped_subscription_is_not_woken_and_frees_its_place() {

@@ -5,20 +5,20 @@ use std::task::Waker;
 /// Wakers of waiting subscriptions.
 ///
 /// A new event takes all of them. A subscription that is dropped or polled again before that finds its waker by its
-/// [`Place`].
+/// [`Slot`].
 #[derive(Default)]
 pub(super) struct WakerSet {
     wakers: Vec<Option<Waker>>,
     /// Indices of empty entries. They are reused, so the vector does not grow when subscriptions come and go without an
     /// event.
     free: Vec<usize>,
-    /// Number that grows each time the wakers are taken. Places of earlier rounds are no longer valid.
+    /// Number that grows each time the wakers are taken. Slots of earlier rounds are no longer valid.
     round: u64,
 }
 
 /// Position of a waker.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct Slot {
     round: u64,
     index: usize,
 }
@@ -31,10 +31,10 @@ pub(super) fn wake(wakers: Vec<Option<Waker>>) {
 }
 
 impl WakerSet {
-    /// Stores a waker. If the waker at `place` is still there, it is replaced and returned, so that the caller drops it
+    /// Stores a waker. If the waker at `slot` is still there, it is replaced and returned, so that the caller drops it
     /// after it has released the lock.
-    pub(super) fn insert(&mut self, place: &mut Option<Place>, waker: Waker) -> Option<Waker> {
-        if let Some(current) = place.and_then(|place| self.at(place)) {
+    pub(super) fn insert(&mut self, slot: &mut Option<Slot>, waker: Waker) -> Option<Waker> {
+        if let Some(current) = slot.and_then(|slot| self.at(slot)) {
             return current.replace(waker);
         }
         let index = self.free.pop().unwrap_or(self.wakers.len());
@@ -42,14 +42,14 @@ impl WakerSet {
             Some(empty) => *empty = Some(waker),
             None => self.wakers.push(Some(waker)),
         }
-        *place = Some(Place { round: self.round, index });
+        *slot = Some(Slot { round: self.round, index });
         None
     }
 
     /// Removes a waker, if it is still there.
-    pub(super) fn remove(&mut self, place: Place) -> Option<Waker> {
-        let waker = self.at(place)?.take();
-        self.free.push(place.index);
+    pub(super) fn remove(&mut self, slot: Slot) -> Option<Waker> {
+        let waker = self.at(slot)?.take();
+        self.free.push(slot.index);
         waker
     }
 
@@ -67,11 +67,11 @@ impl WakerSet {
 
     /// Returns the number of entries, including empty ones.
     #[cfg(test)]
-    pub(super) fn places(&self) -> usize {
+    pub(super) fn slots(&self) -> usize {
         self.wakers.len()
     }
 
-    fn at(&mut self, place: Place) -> Option<&mut Option<Waker>> {
-        if place.round == self.round { self.wakers.get_mut(place.index) } else { None }
+    fn at(&mut self, slot: Slot) -> Option<&mut Option<Waker>> {
+        if slot.round == self.round { self.wakers.get_mut(slot.index) } else { None }
     }
 }

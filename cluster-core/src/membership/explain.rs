@@ -1,16 +1,10 @@
 //! Explanation of why a node is, or is not, in the cluster.
 
-use std::{
-    sync::Arc,
-    time::{Instant, SystemTime},
-};
-
 use super::Membership;
 use crate::{
-    connections::{Connection, Connector, Reachability, State, Wanted},
+    connections::Reachability,
     discovery::{Absence, ReportedNode, Topology},
-    explanation::{ConnectionDetails, Explanation, ReportDetails},
-    member::ConnectionState,
+    explanation::{Explanation, ReportDetails},
     name::{NodeName, TopologyName},
     time::Now,
 };
@@ -30,7 +24,7 @@ impl Membership {
         let is_silent = reports.any(|reported| reported.absence() == Some(Absence::Silent));
         let connections = self.connectors.values();
         let connections = connections.filter_map(|connector| {
-            Some(explain_connection(connector, connector.connections().get(name)?, is_silent, now))
+            Some(connector.connections().get(name)?.details(&connector.spec.name, is_silent, now))
         });
         let member = self.members.get(name).cloned();
         let (reported_by, connections): (Vec<_>, Vec<_>) = (reported_by.collect(), connections.collect());
@@ -57,44 +51,8 @@ fn explain_node(
         topology: name.clone(),
         node: reported.node.clone(),
         since: reported.since,
-        renewed_at: wall(topology.reported_at(reported), now),
-        expires_at: topology.expires_at(reported).map(|at| wall(at, now)),
+        renewed_at: now.wall_at(topology.reported_at(reported)),
+        expires_at: topology.expires_at(reported).map(|at| now.wall_at(at)),
         missing: reported.missing(&topology.spec.prune, reachability),
-    }
-}
-
-fn explain_connection(
-    connector: &Connector,
-    connection: &Connection,
-    is_silent: bool,
-    now: Now,
-) -> ConnectionDetails {
-    ConnectionDetails {
-        connector: Arc::clone(&connector.spec.name),
-        state: match connection.state {
-            State::Unknown { .. } => ConnectionState::Unknown,
-            _ => connection.shown(),
-        },
-        since: connection.since,
-        failures: connection.failures,
-        attempts: connection.attempts.iter().cloned().collect(),
-        next_attempt: match connection.state {
-            State::Down { due } if connection.wanted == Wanted::Yes => Some(wall(due, now)),
-            _ => None,
-        },
-        awaits_heartbeat: match connection.state {
-            State::Soliciting { .. } => true,
-            State::Down { .. } => is_silent && connection.wanted == Wanted::Keep,
-            _ => false,
-        },
-        retained_reason: connection.retained.clone(),
-    }
-}
-
-/// Converts an instant to a time of the wall clock.
-fn wall(at: Instant, now: Now) -> SystemTime {
-    match at.checked_duration_since(now.instant) {
-        Some(ahead) => now.wall + ahead,
-        None => now.wall.checked_sub(now.instant.saturating_duration_since(at)).unwrap_or(now.wall),
     }
 }

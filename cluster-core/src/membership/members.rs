@@ -214,7 +214,7 @@ fn member_topology(
     observed: &Observed,
 ) -> MemberTopology {
     let (state, since, reason) = match connection {
-        Some(connection) => (connection.shown(), connection.since, connection.reason.clone()),
+        Some(connection) => connection.shown(),
         None if topology.spec.connector.is_some() => (ConnectionState::Down, reported.since, None),
         None => (ConnectionState::None, reported.since, None),
     };
@@ -236,54 +236,5 @@ fn member_topology(
         since,
         removed_at: missing.as_ref().and_then(|missing| missing.removed_at),
         reason: reason.or_else(|| missing.map(|missing| missing.reason)).or(not_ready),
-    }
-}
-
-impl Member {
-    /// Whether the member is up.
-    #[must_use]
-    pub fn is_up(&self) -> bool {
-        self.state == MemberState::Up
-    }
-
-    /// Whether a topology of the member has a connector.
-    fn has_connector(&self) -> bool {
-        self.topologies.iter().any(|report| report.connection != ConnectionState::None)
-    }
-
-    fn is_connected(&self) -> bool {
-        self.topologies
-            .iter()
-            .any(|report| matches!(report.connection, ConnectionState::Up | ConnectionState::Unknown))
-    }
-
-    /// Returns the member in the state `down`.
-    fn down(&self, reason: Option<Reason>, wall: SystemTime) -> Self {
-        let topologies = self.topologies.iter().map(|report| match report.connection {
-            ConnectionState::None | ConnectionState::Down => report.clone(),
-            ConnectionState::Connecting | ConnectionState::Up | ConnectionState::Unknown => {
-                MemberTopology { connection: ConnectionState::Down, since: wall, ..report.clone() }
-            }
-        });
-        Self {
-            state: MemberState::Down,
-            since: wall,
-            reason,
-            topologies: topologies.collect(),
-            ..self.clone()
-        }
-    }
-
-    /// Shares the memory of the parts that are equal in an older version of the member.
-    pub fn share(&mut self, old: &Self) {
-        if self.addresses == old.addresses {
-            self.addresses = Arc::clone(&old.addresses);
-        }
-        if self.attributes == old.attributes {
-            self.attributes = old.attributes.clone();
-        }
-        if self.topologies == old.topologies {
-            self.topologies = Arc::clone(&old.topologies);
-        }
     }
 }

@@ -38,19 +38,21 @@ pub use crate::{
     discovery::{FORGET_AFTER, PARTS_MAX, PrunePolicy, ReportRefused, TopologySpec},
 };
 use crate::{
-    connections::{ConnectionChange, Connector, Demand, Reachability, Wanted},
-    discovery::{Absence, Accepted, NodeChange, Recovery, Topology},
+    connections::{ConnectionChange, Connector, Demand, Reachability, Recovery, Wanted},
+    discovery::{Absence, Accepted, NodeChange, Topology},
     event::Event,
-    member::{Health, Member, Snapshot, TopologyStatus},
+    member::Member,
     name::{NodeName, TopologyName},
     node::Node,
     reason::Reason,
+    snapshot::Snapshot,
+    status::{Health, TopologyStatus},
     time::Now,
     view::Report,
 };
 
-/// Delay of [`Membership::handle_timeout`] after which the daemon counts as frozen. Then reports may be waiting to be
-/// handled.
+/// Delay of a timer after which the daemon counts as frozen. Heartbeats may then wait in a socket, so their absence
+/// must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls this local health.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of nodes that [`Membership::solicited`] returns. If more connections are lost, the other ends have
 /// lost them too, and announce themselves without a request.
@@ -65,7 +67,7 @@ pub struct MembershipOptions {
     pub revision: u64,
     /// Members at that revision. See [`Membership::restore`].
     pub members: OrdMap<NodeName, Arc<Member>>,
-    /// Seed for the random part of the back-off.
+    /// Seed for the jitter of the back-off. Give each process another one.
     pub seed: u64,
 }
 
@@ -105,7 +107,7 @@ pub struct MembershipOptions {
 #[derive(Debug)]
 pub struct Membership {
     local: Option<Node>,
-    /// Why the local node is not up.
+    /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
     revision: u64,
     random: fastrand::Rng,
@@ -117,7 +119,7 @@ pub struct Membership {
     observations: BTreeMap<NodeName, Observed>,
     /// Members that prevent [`Membership::is_monitored`].
     unmonitored: BTreeSet<NodeName>,
-    /// Attempts of connectors that were removed.
+    /// Attempts of connectors that were removed, so that the counters never decrease.
     dials: Dials,
     effects: Vec<Effect>,
     events: Vec<Event>,
@@ -149,8 +151,6 @@ impl Membership {
         membership
     }
 
-    // The local node
-
     /// Sets or changes the local node. Reports about its name are ignored from now on, and no connection to it is made.
     pub fn set_local(&mut self, node: Node, now: Now) {
         let name = node.name().clone();
@@ -180,8 +180,6 @@ impl Membership {
         }
     }
 
-    // Connectors
-
     /// Adds a connector with a new identity. [`ConnectorInput::Started`] reports its start. Add the topologies that use
     /// it afterwards.
     pub fn add_connector(&mut self, spec: ConnectorSpec) {
@@ -209,41 +207,11 @@ impl Membership {
     /// Handles an event of a connector. Events about earlier operations and generations are ignored, as are all events
     /// while the connector does not run.
     pub fn handle_connector(&mut self, id: ConnectorId, input: ConnectorInput, now: Now) {
-        self.notice_freeze(now);
-        let local = self.local_name().cloned();
+        self.detect_freeze(now);
         let Some(connector) = self.connectors.get_mut(&id) else { return };
-        match input {
-            ConnectorInput::Started => connector.started(now),
-            ConnectorInput::Stopped { reason } => {
-                connector.stopped(&reason, now);
-                connector.unavailable = Some(reason);
-            }
-            _ if !connector.is_running => {}
-            ConnectorInput::Completed { operation, outcome } => connector.completed(operation, outcome, now),
-            ConnectorInput::Changed { generation, node, state } => {
-                if connector.is_current(generation, now) && Some(&node) != local.as_ref() {
-                    match state {
-                        Ok(()) => connector.connected(&node, now),
-                        Err(reason) => connector.disconnected(&node, &reason, now),
-                    }
-                }
-            }
-            ConnectorInput::Listed { generation, operation, mut nodes } => {
-                if connector.is_current(generation, now) {
-                    nodes.retain(|node| Some(node) != local.as_ref());
-                    connector.listed(operation, nodes, now);
-                } else if let Some(operation) = operation {
-                    let reason = "the list is of an earlier generation of connections".into();
-                    connector.completed(operation, Outcome::Failed(reason), now);
-                }
-            }
-            ConnectorInput::Availability(state) => connector.unavailable = state.err(),
-            ConnectorInput::Health(trouble) => connector.trouble = trouble,
-        }
+        connector.handle_input(input, self.local.as_ref().map(Node::name), now);
         self.finish(now);
     }
-
-    // Topologies
 
     /// Adds a topology whose strategy does not run yet. It replaces a topology with the same name.
     pub fn add_topology(&mut self, spec: TopologySpec, now: Now) {
@@ -309,7 +277,7 @@ impl Membership {
 
     /// Sets the health of a topology, as its strategy or its supervisor reports it.
     pub fn set_health(&mut self, name: &TopologyName, health: Health, reason: Option<Reason>, now: Now) {
-        self.notice_freeze(now);
+        self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.health = (health, reason);
             topology.has_answered |= health == Health::Running;
@@ -329,7 +297,7 @@ impl Membership {
         report: Report,
         now: Now,
     ) -> Result<usize, ReportRefused> {
-        self.notice_freeze(now);
+        self.detect_freeze(now);
         let local = self.local.as_ref().map(Node::name);
         let Some(topology) = self.topologies.get_mut(name) else {
             return Err(ReportRefused::UnknownTopology(name.clone()));
@@ -376,8 +344,6 @@ impl Membership {
         names
     }
 
-    // Changes
-
     /// Handles the changes of nodes in a topology.
     fn apply(&mut self, topology: &TopologyName, changes: Vec<NodeChange>, now: Now) {
         for NodeChange { node, recovery, reason } in changes {
@@ -394,7 +360,7 @@ impl Membership {
         for id in connectors {
             let demand = self.demand(id, node, recovery);
             if let Some(connector) = self.connectors.get_mut(&id) {
-                connector.demand(node, demand, now);
+                connector.handle_demand(node, demand, now);
             }
         }
         self.refresh(node, cause, now);
@@ -425,15 +391,11 @@ impl Membership {
             (true, true) => Wanted::Keep,
             (true, false) => Wanted::Yes,
         };
-        Demand {
-            wanted,
-            addresses: addresses.into(),
-            is_news: recovery > Recovery::None,
-            is_fresh: recovery > Recovery::Resumed,
-        }
+        Demand { wanted, addresses: addresses.into(), recovery }
     }
 
-    /// Handles the consequences of an input: removes nodes that are due, starts operations, and updates the topologies.
+    /// Ends each input: derives the members of changed connections, removes nodes that are due, starts operations,
+    /// and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
         let is_draining = self.local.as_ref().is_some_and(Node::is_leaving)
             || self.topologies.values().any(|topology| topology.is_local_leaving);
@@ -441,7 +403,7 @@ impl Membership {
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
             connector.is_draining = is_draining;
-            let changes = std::mem::take(&mut connector.changes);
+            let changes = connector.take_changes();
             if !changes.is_empty() {
                 self.connections_changed(id, changes, now);
             }
@@ -452,7 +414,7 @@ impl Membership {
         }
         for (id, connector) in &mut self.connectors {
             connector.start_due(now, attempt_filter(&self.topologies, &self.observations, *id, now));
-            self.effects.append(&mut connector.effects);
+            self.effects.extend(connector.take_effects());
         }
         self.publish_statuses(now);
     }
@@ -460,7 +422,7 @@ impl Membership {
     /// Schedules the attempts whose nodes have announced themselves.
     fn resume_attempts(&mut self, now: Now) {
         for (id, connector) in &mut self.connectors {
-            connector.resume(attempt_filter(&self.topologies, &self.observations, *id, now));
+            connector.resume(now, attempt_filter(&self.topologies, &self.observations, *id, now));
         }
     }
 
@@ -474,10 +436,13 @@ impl Membership {
         self.apply(name, changes, now);
     }
 
-    fn connections_changed(&mut self, id: ConnectorId, changes: Vec<ConnectionChange>, now: Now) {
-        // If a connection changed several times, only its last state is shown.
-        let last: BTreeMap<_, _> = changes.into_iter().map(|change| (change.node.clone(), change)).collect();
-        for ConnectionChange { node, reason, has_failed } in last.into_values() {
+    fn connections_changed(
+        &mut self,
+        id: ConnectorId,
+        changes: BTreeMap<NodeName, ConnectionChange>,
+        now: Now,
+    ) {
+        for (node, ConnectionChange { reason, has_failed }) in changes {
             let mut topologies =
                 self.topologies.iter().filter(|(_, topology)| topology.spec.connector == Some(id));
             let topology = topologies.find(|(_, topology)| topology.get(&node).is_some());
@@ -489,34 +454,30 @@ impl Membership {
         }
     }
 
-    // Time
-
     /// Returns when to call [`Membership::handle_timeout`] next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let connectors = self.connectors.values().filter_map(Connector::next_due);
-        self.topologies.values().filter_map(Topology::next_due).chain(connectors).min()
+        let connectors = self.connectors.values().filter_map(Connector::poll_timeout);
+        self.topologies.values().filter_map(Topology::poll_timeout).chain(connectors).min()
     }
 
     /// Handles all deadlines that have passed. Call it at the time that [`Membership::poll_timeout`] returns.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.notice_freeze(now);
+        self.detect_freeze(now);
         for connector in self.connectors.values_mut() {
             connector.handle_timeout(now);
         }
         self.finish(now);
     }
 
-    /// Moves the deadlines of nodes if the daemon was frozen, because their reports may wait to be handled.
-    fn notice_freeze(&mut self, now: Now) {
-        let due = self.topologies.values().filter_map(Topology::next_due).min();
+    /// Postpones the deadlines of nodes if the daemon was frozen. See [`FROZEN_MIN`].
+    fn detect_freeze(&mut self, now: Now) {
+        let due = self.topologies.values().filter_map(Topology::poll_timeout).min();
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));
         if delay >= FROZEN_MIN {
             self.topologies.values_mut().for_each(|topology| topology.skip(delay, now.instant));
         }
     }
-
-    // Outputs
 
     /// Returns the new operations for the connectors, in order, and removes them.
     #[must_use]

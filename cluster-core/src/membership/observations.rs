@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::{Membership, members::Cause, restore};
 use crate::{
-    discovery::{Recovery, ReportedNode},
+    connections::Recovery,
+    discovery::ReportedNode,
     member::Member,
     name::NodeName,
     node::Node,

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use super::{Membership, members::Cause};
 use crate::{
-    connections::{Connection, Connector, State, UNKNOWN_MAX, Wanted},
-    discovery::Recovery,
+    connections::Recovery,
     member::{ConnectionState, Member, MemberState, MemberTopology},
     name::TopologyName,
     node::Node,
-    time::{Now, later},
+    time::Now,
 };
 
 impl Membership {
@@ -44,7 +43,7 @@ impl Membership {
                 topology.restore(node, report.since, is_silent, now);
                 let connector = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id));
                 if let Some(connector) = connector {
-                    connector.restore(member, report, now);
+                    connector.restore(&member.name, report, now);
                 }
             }
         }
@@ -87,34 +86,5 @@ pub(super) fn node(member: &Member) -> Node {
         // The reason is that of a check or of the failure detector.
         (_, Some(reason)) if !is_of_topology => node.with_failure(reason.message()),
         _ => node,
-    }
-}
-
-impl Connector {
-    /// Restores a connection. It exists only if connections outlive the connector.
-    fn restore(&mut self, member: &Member, report: &MemberTopology, now: Now) {
-        if self.connections().contains_key(&member.name) {
-            return;
-        }
-        let was_up = matches!(report.connection, ConnectionState::Up | ConnectionState::Unknown);
-        let outlives = was_up && self.spec.connections_persist;
-        let state = if outlives {
-            State::Unknown { until: later(now.instant, UNKNOWN_MAX) }
-        } else {
-            State::Down { due: now.instant }
-        };
-        let mut connection = Connection::new(state, Wanted::Yes, now);
-        if !was_up || outlives {
-            connection.since = report.since;
-        }
-        connection.is_restored = outlives && report.connection == ConnectionState::Up;
-        connection.reason = match report.connection {
-            _ if outlives => None,
-            ConnectionState::Up | ConnectionState::Unknown => {
-                Some("the connection ended when the daemon restarted".into())
-            }
-            _ => report.reason.clone(),
-        };
-        self.insert(&member.name, connection);
     }
 }

@@ -7,9 +7,9 @@ use crate::{
     connections::Reachability,
     discovery::Topology,
     event::{Event, EventKind},
-    member::{Health, NAMES_SHOWN_MAX, TopologyStatus},
     name::{NodeName, TopologyName},
     reason::Reason,
+    status::{Health, NAMES_SHOWN_MAX, TopologyStatus},
     time::Now,
 };
 
@@ -96,8 +96,8 @@ impl Membership {
         } else if topology.is_held() {
             let reason = "the strategy reports no nodes; its last members stay for now";
             (Health::Degraded, Some(reason.into()))
-        } else if let Some((health, trouble)) = connector.and_then(|connector| connector.trouble.as_ref()) {
-            (*health, Some(trouble.clone().context(format_args!("connector {name}"))))
+        } else if let Some((health, problem)) = connector.and_then(|connector| connector.problem.as_ref()) {
+            (*health, Some(problem.clone().context(format_args!("connector {name}"))))
         } else {
             (health, reason)
         }

@@ -132,8 +132,8 @@ proptest! {
         let nodes = |records: &[crate::node::NodeRef<'_>]| -> Vec<_> {
             records.iter().map(|record| record.to_node().unwrap()).collect()
         };
-        assert_eq!((nodes(&found.named), nodes(&found.unnamed)), changes(&new, &old));
-        assert_eq!(new == old, found.named.is_empty() && found.unnamed.is_empty());
+        assert_eq!((nodes(&found.upserted), nodes(&found.removed)), changes(&new, &old));
+        assert_eq!(new == old, found.upserted.is_empty() && found.removed.is_empty());
     }
 
     #[test]
@@ -150,7 +150,7 @@ proptest! {
             list.iter().for_each(|record| drop(record.to_node()));
             let same = NodeList::parse(list.as_bytes().to_vec()).unwrap();
             assert_eq!(same, list);
-            assert!(same.changes_since(&list).named.is_empty());
+            assert!(same.changes_since(&list).upserted.is_empty());
         }
     }
 }

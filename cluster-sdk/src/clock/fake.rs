@@ -91,14 +91,14 @@ impl ClockControl {
         *lock(&self.clock.elapsed)
     }
 
-    /// Runs the instance until it reports something, or until this time. If it takes longer than `patience`
+    /// Runs the instance until it reports something, or until this time. If it takes longer than `timeout`
     /// by the system clock, the instance is blocked.
-    pub(crate) fn advance(&self, until: Instant, patience: Duration) -> AdvanceResult {
+    pub(crate) fn advance(&self, until: Instant, timeout: Duration) -> AdvanceResult {
         let (over, is_over) = channel();
         if self.turns.send(Turn { until, over }).is_err() {
             return AdvanceResult::Ended;
         }
-        match is_over.recv_timeout(patience) {
+        match is_over.recv_timeout(timeout) {
             Ok(()) => AdvanceResult::Passed,
             Err(RecvTimeoutError::Disconnected) => AdvanceResult::Ended,
             Err(RecvTimeoutError::Timeout) => AdvanceResult::Stuck,

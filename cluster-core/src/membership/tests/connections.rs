@@ -214,7 +214,7 @@ fn a_node_that_returns_while_it_is_disconnected_is_connected_again() {
                 0.0 topology_changed t
                 0.0 -> erl connect a
                 0.0 -> erl connect b
-            erl lists [a b c d e f]
+            erl reports [a b c d e f]
                 0.0 node_up a up t=up
                 0.0 node_up b up t=up
                 0.0 node_up c up t=up
@@ -314,7 +314,7 @@ fn late_results_and_earlier_generations_are_ignored() {
             tcp up a (generation 3)
                 0.0 node_up a up t=up
             tcp down a (generation 2)
-            tcp lists [] (generation 2)
+            tcp reports [] (generation 2)
             tcp answers a ok
             tcp down a (generation 3)
                 0.0 node_down a down t=down: it broke
@@ -359,7 +359,7 @@ fn a_new_generation_ends_the_earlier_connections() {
                 0.0 node_up c up u=up
             tcp up x (generation 2)
                 0.0 node_down a down t=down: its connector began a new generation of connections
-            erl lists [b] (generation 2)
+            erl reports [b] (generation 2)
                 0.0 node_down c down u=down: the connector does not list it any more
         "#]],
     );
@@ -586,15 +586,14 @@ fn a_list_does_not_override_later_changes() {
             erl lists [a b]
             wait 30 s
                 30.4 -> erl cancel c
-                30.5 -> erl connect a
-                36.5 connect_failed a down t=down: the connector did not answer within 5s
-                36.5 -> erl cancel a
-                37.3 -> erl connect a
-                43.3 -> erl cancel a
-                45.2 -> erl connect a
-                51.2 -> erl cancel a
-                53.9 -> erl connect a
-                59.9 -> erl cancel a
+                30.7 -> erl connect a
+                36.7 connect_failed a down t=down: the connector did not answer within 5s
+                36.7 -> erl cancel a
+                37.2 -> erl connect a
+                43.2 -> erl cancel a
+                44.7 -> erl connect a
+                50.7 -> erl cancel a
+                54.5 -> erl connect a
                 60.0 -> erl list
             erl lists [c]
                 60.0 node_down b down t=down: the connector does not list it any more

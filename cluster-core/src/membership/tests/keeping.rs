@@ -161,9 +161,9 @@ fn topologies_show_problems_of_their_connector() {
                 0.0 node_discovered a discovered t=connecting
                 0.0 topology_changed t
                 0.0 -> erl connect a
-            erl troubled: Some("cookie is readable by others")
+            erl problem: cookie is readable by others
                 0.0 topology_changed t: connector erl: cookie is readable by others
-            erl troubled: Some("cookie is readable by others")
+            erl problem: cookie is readable by others
             t is [a b]
                 0.0 node_discovered b discovered t=connecting
                 0.0 -> erl connect b
@@ -171,9 +171,9 @@ fn topologies_show_problems_of_their_connector() {
                 0.0 topology_changed t: connector erl is unavailable: no BEAM node yet
             erl available
                 0.0 topology_changed t: connector erl: cookie is readable by others
-            erl troubled: None
+            erl problem: none
                 0.0 topology_changed t
-            erl troubled: Some("cookie is readable by others")
+            erl problem: cookie is readable by others
                 0.0 topology_changed t: connector erl: cookie is readable by others
             erl stops
                 0.0 topology_changed t: connector erl is unavailable: it crashed

@@ -35,7 +35,7 @@ fn reports_about_the_local_node_are_ignored() {
                 0.0 node_up a up t=up
             t +[me~eu] -[]
             tcp up me
-            tcp lists [a me]
+            tcp reports [a me]
             unmanaged of t
                 []
             t is [a]

@@ -16,6 +16,7 @@ use super::{
     world::World,
 };
 use crate::{
+    connections::Reachability,
     discovery::Absence,
     member::{Member, MemberState},
     name::NodeName,
@@ -150,17 +151,20 @@ fn check_connections(world: &World) {
         let Some(id) = topology.spec.connector.filter(|_| is_list) else { continue };
         let is_silent = |node| topology.get(node).unwrap().absence() == Some(Absence::Silent);
         for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {
-            let connection = &membership.connectors[&id].connections()[node];
-            assert!(connection.is_up(), "{node} is reported and not connected");
+            let reachability = membership.connectors[&id].reachability(node);
+            assert_eq!(reachability, Reachability::Up, "{node} is reported and not connected");
             assert_eq!(membership.members[node].state, MemberState::Up, "{node}");
         }
     }
     for (id, connector) in &membership.connectors {
-        for (node, connection) in connector.connections() {
+        for node in connector.connections().keys() {
             let mut topologies =
                 membership.topologies.values().filter(|topology| topology.spec.connector == Some(*id));
             let is_wanted = topologies.any(|topology| topology.get(node).is_some());
-            assert!(is_wanted || !connection.is_managed, "{node} is not reported and still connected");
+            assert!(
+                is_wanted || connector.unmanaged().contains(node),
+                "{node} is not reported and still connected"
+            );
         }
     }
 }

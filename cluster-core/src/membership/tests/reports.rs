@@ -201,7 +201,7 @@ fn members_max_ignores_only_new_nodes() {
             complete("t", "a b d"),
         ],
         expect![[r#"
-            topology t of three by none
+            small topology t
                 0.0 topology_changed t
             t is [a b c] for 10 s
                 0.0 node_discovered a discovered t=none
@@ -242,7 +242,7 @@ fn a_source_that_always_reports_new_nodes_is_limited() {
             complete("t", "g h i"),
         ],
         expect![[r#"
-            topology t of three by none
+            small topology t
                 0.0 topology_changed t
             t is [a b c]
                 0.0 node_discovered a discovered t=none

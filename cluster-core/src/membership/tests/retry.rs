@@ -65,9 +65,9 @@ fn failed_attempts_are_repeated_indefinitely() {
             tcp down a
                 90.0 node_down a down t=down: it broke
             wait 2 s
-                90.9 -> tcp connect a
-                90.9 connect_failed a down t=down: no route
-                91.8 -> tcp connect a
+                90.8 -> tcp connect a
+                90.8 connect_failed a down t=down: no route
+                91.7 -> tcp connect a
         "#]],
     );
 }
@@ -115,8 +115,8 @@ fn an_attempt_starts_again_when_its_connector_is_available() {
             erl unavailable: no BEAM node yet
                 0.0 topology_changed t: connector erl is unavailable: no BEAM node yet
             wait 60 s
-                6.0 -> erl cancel a
                 6.0 -> erl cancel list
+                6.0 -> erl cancel a
                 7.0 -> erl list
                 13.0 -> erl cancel list
                 14.9 -> erl list

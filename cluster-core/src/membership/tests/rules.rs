@@ -5,6 +5,7 @@ use super::{
     script::{self, Op},
 };
 use crate::{
+    connections::Reachability,
     discovery::Absence,
     event::{Event, EventKind},
     member::{ConnectionState, Member, MemberState},
@@ -86,9 +87,7 @@ pub(super) fn check_removals(membership: &Membership) {
     for topology in membership.topologies.values().filter(|topology| !topology.spec.prune.never) {
         let connector = topology.spec.connector.and_then(|id| membership.connectors.get(&id));
         for (node, reported) in topology.unconfirmed() {
-            let is_up = connector.is_some_and(|connector| {
-                connector.connections().get(node).is_some_and(|connection| connection.is_up())
-            });
+            let is_up = connector.is_some_and(|connector| connector.reachability(node) == Reachability::Up);
             let is_silent = reported.absence() == Some(Absence::Silent);
             let has_answered = !matches!(reported.absence(), Some(Absence::Restored | Absence::Replaced));
             assert!(!has_answered || (is_silent && is_up), "{node} is still there: {reported:?}");

@@ -16,10 +16,11 @@ use super::{
 use crate::{
     backoff::Backoff,
     event::{Event, EventKind},
-    member::{Health, MemberState},
+    member::MemberState,
     name::TopologyName,
     node::Node,
     observation::{Liveness, Observation},
+    status::Health,
     time::Now,
     view::{Changes, Completeness, Report, View},
 };

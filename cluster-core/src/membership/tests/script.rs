@@ -251,7 +251,7 @@ impl fmt::Display for Op {
                     write!(f, ", {policy:?}")
                 }
             }
-            Self::Small(name) => write!(f, "topology {name} of three by none"),
+            Self::Small(name) => write!(f, "small topology {name}"),
             Self::ReplaceSource(name) => write!(f, "{name} has another source"),
             Self::Restart([]) => write!(f, "the host is restarted"),
             Self::Restart(without) => write!(f, "the host is restarted without {}", without.join(" ")),
@@ -273,8 +273,11 @@ impl fmt::Display for Op {
             Self::Down(id, number, nodes) => {
                 write!(f, "{} down {nodes}{}", connector(*id), generation(number))
             }
-            Self::Connections(id, number, nodes) | Self::List(id, number, nodes) => {
+            Self::List(id, number, nodes) => {
                 write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))
+            }
+            Self::Connections(id, number, nodes) => {
+                write!(f, "{} reports [{nodes}]{}", connector(*id), generation(number))
             }
             Self::NoList(id, result) => write!(f, "{} gives no list, {}", connector(*id), outcome(result)),
             Self::Answer(id, node, result) => {
@@ -284,7 +287,9 @@ impl fmt::Display for Op {
             Self::Stopped(id) => write!(f, "{} stops", connector(*id)),
             Self::Unavailable(id, reason) => write!(f, "{} unavailable: {reason}", connector(*id)),
             Self::Available(id) => write!(f, "{} available", connector(*id)),
-            Self::Problem(id, problem) => write!(f, "{} troubled: {problem:?}", connector(*id)),
+            Self::Problem(id, problem) => {
+                write!(f, "{} problem: {}", connector(*id), problem.unwrap_or("none"))
+            }
             Self::AnswerAll(id, None) => write!(f, "{} will be silent", connector(*id)),
             Self::AnswerAll(id, Some(result)) => {
                 write!(f, "{} will answer {}", connector(*id), outcome(result))

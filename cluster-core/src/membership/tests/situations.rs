@@ -6,7 +6,7 @@ use super::scenario::{
     Connect::{self, Beam, Tcp},
     Scenario, TTL,
 };
-use crate::{event::EventKind, member::Health, observation::Liveness};
+use crate::{event::EventKind, observation::Liveness, status::Health};
 
 const NONE: Connect = Connect::None;
 const NINE: &str = "a b c d e f g h i";

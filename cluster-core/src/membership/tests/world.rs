@@ -22,9 +22,11 @@ use crate::{
     backoff::Backoff,
     event::{Event, EventKind},
     explanation::{ConnectionDetails, ReportDetails},
-    member::{Health, Member, Snapshot, TopologyStatus},
+    member::Member,
     name::{NodeName, TopologyName},
     reason::Reason,
+    snapshot::Snapshot,
+    status::{Health, TopologyStatus},
     time::Now,
     view::{Changes, Completeness, Report, View},
 };
@@ -39,7 +41,7 @@ pub(super) type Members = OrdMap<NodeName, Arc<Member>>;
 /// A simulated connector.
 #[derive(Debug, Default)]
 pub(super) struct FakeConnector {
-    under_way: BTreeMap<OperationId, (NodeName, bool)>,
+    in_flight: BTreeMap<OperationId, (NodeName, bool)>,
     /// Last operation for each node, and whether it was an attempt to connect.
     last: BTreeMap<NodeName, (OperationId, bool)>,
     list_request: Option<OperationId>,
@@ -318,7 +320,7 @@ impl World {
             Op::Answer(id, node, outcome) => {
                 let fake = self.fakes.get_mut(id).unwrap();
                 if let Some((operation, dial)) = fake.last.get(&name(node)).copied() {
-                    fake.under_way.remove(&operation);
+                    fake.in_flight.remove(&operation);
                     if outcome.is_ok() {
                         fake.set_connected(&name(node), dial);
                     }
@@ -371,7 +373,7 @@ impl World {
     fn answer_all(&mut self, id: ConnectorId, answer: Option<Result<(), &'static str>>) {
         let fake = self.fakes.get_mut(&id).unwrap();
         fake.answer = answer;
-        let waiting: Vec<_> = fake.under_way.keys().copied().collect();
+        let waiting: Vec<_> = fake.in_flight.keys().copied().collect();
         for operation in waiting {
             self.queue_answer(id, operation);
         }
@@ -380,7 +382,7 @@ impl World {
     fn queue_answer(&mut self, id: ConnectorId, operation: OperationId) {
         let fake = self.fakes.get_mut(&id).unwrap();
         let Some(outcome) = fake.answer else { return };
-        if let Some((node, dial)) = fake.under_way.remove(&operation)
+        if let Some((node, dial)) = fake.in_flight.remove(&operation)
             && outcome.is_ok()
         {
             fake.set_connected(&node, dial);
@@ -492,7 +494,7 @@ impl World {
             Effect::List { connector, .. } => format!("-> {} list", script::connector(*connector)),
             Effect::Cancel { connector, operation } => {
                 let node =
-                    self.fakes[connector].under_way.get(operation).map_or("list", |(node, _)| short(node));
+                    self.fakes[connector].in_flight.get(operation).map_or("list", |(node, _)| short(node));
                 format!("-> {} cancel {node}", script::connector(*connector))
             }
         }
@@ -514,8 +516,8 @@ impl World {
                     self.membership.local_name(),
                     "the local node must not be disconnected"
                 );
-                let is_kept = self.membership.connectors[&connector].connections()[&node].retained.is_some();
-                assert!(!is_kept, "{node} is disconnected although its connector retained it");
+                let is_kept = self.membership.connectors[&connector].unmanaged().contains(&node);
+                assert!(!is_kept, "{node} is disconnected although it is unmanaged");
                 let reports = |topology: &super::super::Topology| {
                     topology.spec.connector == Some(connector) && topology.get(&node).is_some()
                 };
@@ -543,7 +545,7 @@ impl World {
                 if fake.list_request == Some(operation) {
                     fake.list_request = None;
                 } else {
-                    let known = fake.under_way.remove(&operation).is_some();
+                    let known = fake.in_flight.remove(&operation).is_some();
                     // The result may already be in the queue.
                     assert!(known || fake.answer.is_some(), "an operation that does not run is cancelled");
                 }
@@ -553,9 +555,9 @@ impl World {
 
     fn begin(&mut self, id: ConnectorId, operation: OperationId, node: NodeName, dial: bool) {
         let fake = self.fakes.get_mut(&id).unwrap();
-        let same = fake.under_way.values().any(|(other, _)| *other == node);
+        let same = fake.in_flight.values().any(|(other, _)| *other == node);
         assert!(!same, "two operations for {node} at the same time");
-        fake.under_way.insert(operation, (node.clone(), dial));
+        fake.in_flight.insert(operation, (node.clone(), dial));
         fake.last.insert(node, (operation, dial));
         self.queue_answer(id, operation);
     }
@@ -589,7 +591,7 @@ impl FakeConnector {
 
     /// Ends the instance and its operations. Connections of `tcp` end too.
     fn end(&mut self, id: ConnectorId) {
-        self.under_way.clear();
+        self.in_flight.clear();
         self.list_request = None;
         if Some(id) == TCP {
             self.connected.clear();

@@ -141,9 +141,9 @@ impl Session {
                     None => return "the connection has ended".to_owned(),
                 },
                 now = list_interval.tick() => {
-                    let patience = self.info.silence.silence_max();
-                    if self.requested_at.get().is_some_and(|requested_at| now.saturating_duration_since(requested_at) > patience) {
-                        return format!("the BEAM node has not answered for {patience:?}");
+                    let silence_max = self.info.silence.silence_max();
+                    if self.requested_at.get().is_some_and(|requested_at| now.saturating_duration_since(requested_at) > silence_max) {
+                        return format!("the BEAM node has not answered for {silence_max:?}");
                     }
                     if self.request_list().is_err() {
                         return "the BEAM node accepts no messages".to_owned();

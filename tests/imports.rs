@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-/// Modules of this crate, from the highest layer to the lowest.
+/// Modules of `cluster-host`, from the highest layer to the lowest.
 const LAYERS: [&str; 11] =
     ["cli", "host", "api", "controller", "hooks", "state", "status", "config", "net", "io", "clock"];
 
@@ -17,7 +17,7 @@ type ModulePath = Vec<String>;
 fn modules_import_only_from_layers_below() {
     let layer =
         |path: &ModulePath| LAYERS.iter().position(|name| path.first().is_some_and(|first| first == name));
-    for (module, imported) in imports() {
+    for (module, imported) in imports("cluster-host") {
         for target in imported {
             let (from, to) = (module.join("::"), target.join("::"));
             assert!(layer(&module) <= layer(&target), "{from:?} must not import from {to:?}: see LAYERS");
@@ -27,7 +27,12 @@ fn modules_import_only_from_layers_below() {
 
 #[test]
 fn files_do_not_import_each_other() {
-    let mut remaining = imports();
+    for package in ["cluster-core", "cluster-host"] {
+        assert_no_cycle(imports(package));
+    }
+}
+
+fn assert_no_cycle(mut remaining: BTreeMap<ModulePath, BTreeSet<ModulePath>>) {
     let is_leaf = |imported: &BTreeSet<ModulePath>, remaining: &BTreeMap<ModulePath, _>| {
         !imported.iter().any(|target| remaining.contains_key(target))
     };
@@ -44,9 +49,13 @@ fn files_do_not_import_each_other() {
 }
 
 /// Returns the files that each file imports from. An item that a module re-exports belongs to the file that defines it.
-fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
+fn imports(package: &str) -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
     let mut files = BTreeMap::new();
-    read_directory(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &ModulePath::new(), &mut files);
+    read_directory(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/src")),
+        &ModulePath::new(),
+        &mut files,
+    );
     let reexports: BTreeMap<ModulePath, &ModulePath> = files
         .iter()
         .flat_map(|(module, (reexported, _))| reexported.iter().map(move |target| (module, target)))
@@ -77,7 +86,7 @@ fn read_directory(
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
         match (name, path.extension().is_some_and(|extension| extension == "rs")) {
-            ("tests" | "main" | "imports", _) => {}
+            ("tests" | "main", _) => {}
             (_, false) if path.is_dir() => read_directory(&path, &join(parent, name), files),
             (_, false) => {}
             (_, true) => {
@@ -116,7 +125,7 @@ fn expand(tree: &str) -> Vec<String> {
     parts.filter(|part| !part.is_empty()).flat_map(expand).map(|path| format!("{prefix}{path}")).collect()
 }
 
-/// Returns the path from the root of this crate, or `None` for other crates.
+/// Returns the path from the root of the crate, or `None` for other crates.
 fn absolute(path: &str, module: &ModulePath) -> Option<ModulePath> {
     let mut names: Vec<String> = path.split("::").map(str::to_owned).collect();
     let mut base = match names.remove(0).as_str() {

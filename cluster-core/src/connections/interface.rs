@@ -2,20 +2,23 @@
 
 use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
-use crate::{backoff::Backoff, member::Health, name::NodeName, node::Node, reason::Reason};
+use crate::{backoff::Backoff, name::NodeName, node::Node, reason::Reason, status::Health};
 
-/// Maximum number of connections of a connector, including unmanaged ones. Further connections are ignored.
+/// Number of connections of a connector from which on further unmanaged ones are ignored. It limits the memory
+/// that a faulty plugin can take.
 pub const CONNECTIONS_MAX: usize = 200_000;
-/// Time after a restart of a connector in which its connections have an unknown state. Afterwards, they count as lost.
+/// Time after the end of a connector in which its persistent connections have an unknown state. Afterwards,
+/// they count as lost. It covers several restarts of a plugin, so that a crash causes no `node_down`.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
-/// Time after the deadline of an operation in which its outcome is still accepted.
+/// Grace period after the deadline of an operation. The connector's own error for the time-out is more
+/// precise than ours, and needs this time to arrive.
 pub const OUTCOME_GRACE: Duration = Duration::from_secs(1);
 
-/// Identity of a connector. Topologies with the same `connect` share one.
+/// Identity of a connector, which the caller chooses. Topologies with the same `connect` share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectorId(pub u32);
 
-/// Identity of an operation. Each connector has its own numbers.
+/// Identity of an operation. Each connector counts its operations from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OperationId(pub u64);
 
@@ -24,20 +27,22 @@ pub struct OperationId(pub u64);
 pub struct ConnectorSpec {
     /// Identity of the connector.
     pub id: ConnectorId,
-    /// Name of the connector.
+    /// Name in messages and explanations, such as `tcp`.
     pub name: Arc<str>,
     /// Whether it connects to addresses, so a node with another address is connected again.
     pub uses_addresses: bool,
-    /// Whether connections outlive the connector. When it restarts, their state is unknown until it reports them.
+    /// Whether connections outlive the connector, as those of an Erlang node do. When it restarts, their state is unknown until it reports them.
     /// Such a connection counts as up immediately, even after a short one.
     pub connections_persist: bool,
-    /// Maximum number of operations that start within a quarter of a second.
+    /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big cluster
+    /// faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,
-    /// Time that an operation may take.
+    /// Time after which an operation is cancelled and counts as failed. [`OUTCOME_GRACE`] is added.
     pub deadline: Duration,
-    /// Time between attempts.
+    /// Back-off between failed attempts for one node.
     pub retry: Backoff,
-    /// Time between two requests for the list of connections. `None` means that the list is not requested.
+    /// Time between two requests for the list of connections, which repairs lost events; at least 1 s. `None`
+    /// means that the list is not requested.
     pub list_interval: Option<Duration>,
 }
 

@@ -1,0 +1,79 @@
+//! Snapshot: the members and the topologies at one revision.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use crate::{
+    event::Event,
+    member::Member,
+    name::{NodeName, TopologyName},
+    status::TopologyStatus,
+};
+
+/// Members and topologies at one revision.
+///
+/// The maps are persistent data structures: a clone takes constant time, and later changes do not affect it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Snapshot {
+    /// Revision of the last event that the snapshot includes.
+    pub revision: u64,
+    /// Members by name.
+    pub members: OrdMap<NodeName, Arc<Member>>,
+    /// Topologies by name.
+    pub topologies: OrdMap<TopologyName, Arc<TopologyStatus>>,
+}
+
+impl Snapshot {
+    /// Returns the members that are up, including the local node, in the order of their names.
+    pub fn up(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.members.values().filter(|member| member.is_up())
+    }
+
+    /// Returns whether the nodes of all topologies are known. After a start without saved state, members are missing until
+    /// then.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.topologies.values().all(|status| status.answered)
+    }
+
+    /// Applies the next event. To keep a copy of the members up to date, start from a snapshot and apply each later event.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use std::time::{Duration, Instant, SystemTime};
+    /// # use cluster_core::{Membership, Node, Now, Report, TopologyName, View};
+    /// # use cluster_core::membership::{MembershipOptions, PrunePolicy, TopologySpec};
+    /// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
+    /// # let later = |seconds| Now { instant: now.instant + Duration::from_secs(seconds), ..now };
+    /// # let mut membership = Membership::new(MembershipOptions::default(), now);
+    /// # let shop = TopologyName::try_new("shop")?;
+    /// # let prune = PrunePolicy::default();
+    /// # membership.add_topology(TopologySpec { name: shop.clone(), connector: None, prune, members_max: 3 }, now);
+    /// # membership.strategy_started(&shop, now);
+    /// # let node = |name| Node::try_new(name);
+    /// let mut copy = membership.snapshot();
+    /// membership.take_events();
+    /// membership.handle_report(&shop, Report::Reset(View::complete([node("a@h")?, node("b@h")?])), now)?;
+    /// for event in membership.take_events() {
+    ///     copy.apply(&event);
+    /// }
+    /// assert_eq!(copy, membership.snapshot());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn apply(&mut self, event: &Event) {
+        match (&event.node, &event.member) {
+            (Some(node), Some(member)) => drop(self.members.insert(node.clone(), Arc::clone(member))),
+            (Some(node), None) => drop(self.members.remove(node)),
+            (None, _) => match (&event.topology, &event.status) {
+                (Some(topology), Some(status)) => {
+                    drop(self.topologies.insert(topology.clone(), Arc::clone(status)));
+                }
+                (Some(topology), None) => drop(self.topologies.remove(topology)),
+                (None, _) => {}
+            },
+        }
+        self.revision = event.revision;
+    }
+}

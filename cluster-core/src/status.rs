@@ -1,0 +1,92 @@
+//! Status of a topology: its health, and the nodes that its strategy no longer reports.
+
+use std::{fmt, time::SystemTime};
+
+use crate::{
+    name::{NodeName, names},
+    reason::Reason,
+};
+
+/// Status of a topology.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct TopologyStatus {
+    /// Health of the topology.
+    pub health: Health,
+    /// Why it is not [`Health::Running`].
+    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    pub reason: Option<Reason>,
+    /// Time of the last change of the health.
+    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    pub since: SystemTime,
+    /// Whether the nodes of the topology are known: its strategy has answered, or the daemon has restored them. A failure is
+    /// not an answer. A change of this value causes no event.
+    pub answered: bool,
+    /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. A change of this
+    /// value causes no event.
+    pub heartbeat_timeout_ms: Option<u64>,
+    /// Members that the strategy does not report any more, at most [`NAMES_SHOWN_MAX`]. A change of this list causes no event.
+    pub missing: Vec<MissingNode>,
+    /// Nodes that the connector is connected to although no topology reports them, at most [`NAMES_SHOWN_MAX`]. A
+    /// change of this list causes no event.
+    pub unmanaged: Vec<NodeName>,
+}
+
+/// Maximum number of names in each list of a [`TopologyStatus`], which is rebuilt after each input.
+pub const NAMES_SHOWN_MAX: usize = 100;
+
+/// Health of a topology.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub enum Health {
+    /// The strategy has not reported yet.
+    Starting,
+    /// The strategy works.
+    Running,
+    /// The strategy or the connector has an error. The last members stay.
+    Degraded,
+    /// The source rejects the credentials or the permissions. The last members stay.
+    Denied,
+    /// The strategy has exited and does not restart.
+    Stopped,
+}
+
+/// Why a strategy does not report a node any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub enum MissingCause {
+    /// Its answers contain other nodes, but not this one.
+    NotListed,
+    /// Its answers are empty.
+    NoNodes,
+    /// It receives no heartbeats from the node.
+    Silent,
+    /// It has not answered since `cluster-host` restarted, or since its configuration changed.
+    NoAnswer,
+}
+
+/// A node that its strategy does not report any more, and that the topology has not removed yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct MissingNode {
+    /// Name of the node.
+    pub name: NodeName,
+    /// Why the strategy does not report it.
+    pub cause: MissingCause,
+    /// Message for the cause. If no removal is planned, it also contains why the node stays.
+    pub reason: Reason,
+    /// Time since which the strategy does not report it.
+    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    pub since: SystemTime,
+    /// Time when it is removed, unless the strategy reports it again.
+    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    pub removed_at: Option<SystemTime>,
+}
+
+names!(Health {
+    Starting => "starting", Running => "running", Degraded => "degraded", Denied => "denied", Stopped => "stopped",
+});
