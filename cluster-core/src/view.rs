@@ -1,6 +1,6 @@
 //! Reports of a strategy: a complete or partial list of nodes (`Reset`), or single changes (`Apply`).
 
-use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
     name::NodeName,
@@ -129,22 +129,8 @@ pub struct NodeList {
     bytes: Vec<u8>,
     /// Offset of each record, sorted by name.
     index: Vec<u32>,
-    /// Whether the records are sorted by name in `bytes` too. Then each record begins where the previous one ends.
-    in_order: bool,
     conflicts: BTreeMap<NodeName, usize>,
 }
-
-/// Differences between a list and the previous one, sorted by name.
-#[derive(Debug, Default)]
-pub(crate) struct ListChanges<'a> {
-    /// Records that are new or different.
-    pub(crate) upserted: Vec<NodeRef<'a>>,
-    /// Records of the previous list whose names are missing.
-    pub(crate) removed: Vec<NodeRef<'a>>,
-}
-
-/// Number of consecutive equal records after which [`NodeList::changes_since`] looks for a long equal stretch.
-const SAME_IN_A_ROW: u32 = 8;
 
 impl View {
     /// Creates a complete view. Nodes that it does not contain are missing, and are removed later.
@@ -202,71 +188,35 @@ impl NodeList {
         }
         let mut index = Vec::new();
         let mut rest = bytes.as_slice();
-        let mut previous: Option<&[u8]> = None;
-        let mut sorted = true;
         while !rest.is_empty() {
             let offset = bytes.len().saturating_sub(rest.len());
-            let (record, after) = NodeRef::split(rest, offset)?;
-            sorted &= previous.is_none_or(|name| name < record.name);
-            previous = Some(record.name);
+            (_, rest) = NodeRef::split(rest, offset)?;
             index.push(u32::try_from(offset).unwrap_or(u32::MAX));
-            rest = after;
         }
-        Ok(Self::indexed(bytes, index, sorted))
+        Ok(Self::indexed(bytes, index))
     }
 
-    /// Creates a list from records and their offsets. Unless they are `in_order`, it sorts them, and keeps one
-    /// record of each name.
-    fn indexed(bytes: Vec<u8>, mut index: Vec<u32>, in_order: bool) -> Self {
-        let mut list = Self { bytes, in_order, ..Self::default() };
-        if !in_order {
-            list.sort(&mut index);
-        }
-        list.index = index;
-        list
-    }
-
-    /// Sorts the offsets by name, and removes duplicates.
-    ///
-    /// The names in a list often have a common prefix. The eight bytes after this prefix are stored next to each
-    /// offset, so most comparisons do not read the names.
-    fn sort(&mut self, index: &mut Vec<u32>) {
-        let first = index.first().map_or(&[][..], |offset| self.at(*offset).name);
-        let alike = |a: &[u8], b: &[u8]| a.iter().zip(b).take_while(|(a, b)| a == b).count();
-        let common = index.iter().fold(first.len(), |common, offset| {
-            let first = first.get(..common).unwrap_or_default();
-            alike(first, self.at(*offset).name)
+    /// Creates a list from records and their offsets. It sorts the offsets, and keeps one of each name.
+    fn indexed(bytes: Vec<u8>, mut offsets: Vec<u32>) -> Self {
+        let mut list = Self { bytes, ..Self::default() };
+        // A rank reads all entries, so it is computed only for equal names.
+        let preference = |offset: &u32| (list.at(*offset).rank(), Reverse(*offset));
+        offsets.sort_by(|a, b| {
+            list.at(*a).name.cmp(list.at(*b).name).then_with(|| preference(a).cmp(&preference(b)))
         });
-        let key = |offset: u32| {
-            let rest = self.at(offset).name.get(common..).unwrap_or_default();
-            let mut key = [0; 8];
-            key.iter_mut().zip(rest).for_each(|(key, byte)| *key = *byte);
-            (u64::from_be_bytes(key), offset)
-        };
-        let mut keyed: Vec<_> = index.iter().map(|offset| key(*offset)).collect();
-        keyed.sort_by(|(key_a, a), (key_b, b)| {
-            key_a.cmp(key_b).then_with(|| self.at(*a).name.cmp(self.at(*b).name)).then(b.cmp(a))
-        });
-        let mut conflicts = BTreeMap::new();
-        index.clear();
-        for same in
-            keyed.chunk_by(|(key_a, a), (key_b, b)| key_a == key_b && self.at(*a).name == self.at(*b).name)
-        {
-            if let [(_, offset)] = same {
-                index.push(*offset);
-                continue;
-            }
-            let offsets = same.iter().map(|(_, offset)| *offset);
-            index.extend(offsets.clone().min_by_key(|offset| self.at(*offset).rank()));
-            let mut active =
-                offsets.map(|offset| self.at(offset)).filter(|record| record.rank() == Rank::Ready);
-            if let (Some(Ok(name)), others @ 1..) =
-                (active.next().map(|record| record.to_name()), active.count())
+        let (mut index, mut conflicts) = (Vec::with_capacity(offsets.len()), BTreeMap::new());
+        for same in offsets.chunk_by(|a, b| list.at(*a).name == list.at(*b).name) {
+            let [first, others @ ..] = same else { continue };
+            index.push(*first);
+            let rivals = others.iter().filter(|offset| list.at(**offset).rank() == Rank::Ready).count();
+            if rivals > 0
+                && let Ok(name) = list.at(*first).to_name()
             {
-                conflicts.insert(name, others + 1);
+                conflicts.insert(name, rivals + 1);
             }
         }
-        self.conflicts = conflicts;
+        (list.index, list.conflicts) = (index, conflicts);
+        list
     }
 
     fn at(&self, offset: u32) -> NodeRef<'_> {
@@ -274,64 +224,6 @@ impl NodeList {
             .ok()
             .and_then(|offset| NodeRef::split_any(self.bytes.get(offset..)?))
             .map_or(NodeRef { name: &[], entries: &[] }, |(record, _)| record)
-    }
-
-    /// Returns the differences from the previous list.
-    ///
-    /// Most sources report nodes sorted by name, and only few nodes change. So the long equal stretches between the
-    /// changes are compared as bytes, which is much faster.
-    pub(crate) fn changes_since<'a>(&'a self, old: &'a Self) -> ListChanges<'a> {
-        let mut changes = ListChanges::default();
-        let (mut new_position, mut old_position) = (0, 0);
-        let mut in_a_row = SAME_IN_A_ROW;
-        loop {
-            if in_a_row >= SAME_IN_A_ROW && self.in_order && old.in_order {
-                let same = self.same_bytes(new_position, old, old_position);
-                (new_position, old_position) = (new_position + same, old_position + same);
-                in_a_row = 0;
-            }
-            let (new_record, old_record) = (self.get(new_position), old.get(old_position));
-            let order = match (&new_record, &old_record) {
-                (None, None) => return changes,
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some(new), Some(old)) => new.name.cmp(old.name),
-            };
-            let same = new_record.zip(old_record).is_some_and(|(new, old)| new.entries == old.entries);
-            if order.is_eq() && same {
-                in_a_row += 1;
-            } else {
-                in_a_row = 0;
-                changes.upserted.extend(new_record.filter(|_| order.is_le()));
-                changes.removed.extend(old_record.filter(|_| order.is_gt()));
-            }
-            new_position += usize::from(order.is_le());
-            old_position += usize::from(order.is_ge());
-        }
-    }
-
-    /// Returns how many records from `position` on are equal in both lists, found by comparing bytes. It may return fewer.
-    fn same_bytes(&self, position: usize, other: &Self, other_position: usize) -> usize {
-        let rest = |list: &Self, position: usize| {
-            let begin = list.index.get(position).and_then(|offset| usize::try_from(*offset).ok());
-            begin.unwrap_or(list.bytes.len())
-        };
-        let (begin, other_begin) = (rest(self, position), rest(other, other_position));
-        let bytes = self.bytes.get(begin..).unwrap_or_default();
-        let length = common_length(bytes, other.bytes.get(other_begin..).unwrap_or_default());
-        let index = self.index.get(position..).unwrap_or_default();
-        if length == bytes.len() {
-            return index.len();
-        }
-        // A record ends where the next one begins.
-        let end = begin + length;
-        let begun =
-            index.partition_point(|offset| usize::try_from(*offset).is_ok_and(|offset| offset <= end));
-        begun.saturating_sub(1)
-    }
-
-    fn get(&self, position: usize) -> Option<NodeRef<'_>> {
-        self.index.get(position).map(|offset| self.at(*offset))
     }
 
     /// Returns the records, sorted by name.
@@ -395,28 +287,13 @@ impl FromIterator<Node> for NodeList {
     fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
-        let in_order = nodes.is_sorted_by(|a, b| a.name() != b.name());
         let (mut bytes, mut index) = (Vec::new(), Vec::new());
         for node in nodes {
             index.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
             node.encode(&mut bytes);
         }
-        Self::indexed(bytes, index, in_order)
+        Self::indexed(bytes, index)
     }
-}
-
-/// Returns the number of equal bytes at the start.
-fn common_length(a: &[u8], b: &[u8]) -> usize {
-    // Compare large chunks first, then smaller ones to find the first different byte.
-    let mut same = 0;
-    for stride in [4096, 64, 1] {
-        let rest = |bytes: &'_ [u8]| bytes.len().saturating_sub(same);
-        let longest = rest(a).min(rest(b));
-        let chunks =
-            |bytes| <[u8]>::get(bytes, same..same + longest).unwrap_or_default().chunks_exact(stride);
-        same += stride * chunks(a).zip(chunks(b)).take_while(|(a, b)| a == b).count();
-    }
-    same
 }
 
 #[cfg(test)]

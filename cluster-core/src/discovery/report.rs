@@ -50,7 +50,7 @@ struct Difference {
     listed: Vec<Node>,
     /// Known nodes that are not in the list.
     missing: Vec<NodeName>,
-    /// The local node, if its entry in the list is new or has changed.
+    /// The local node, if it is in the list.
     local: Option<Node>,
 }
 
@@ -87,7 +87,7 @@ impl Topology {
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
         self.add_part(index, part, now);
         if let Some(local) = local {
-            self.handle_local(&local);
+            self.is_local_leaving = local.is_leaving();
         }
         let mut accepted = Accepted::default();
         let confirmation = Confirmation { now, part: 1 << index };
@@ -107,9 +107,7 @@ impl Topology {
         if !is_complete {
             self.renew(&nodes, now);
         }
-        let list = Some(nodes).filter(|_| is_complete && accepted.refused == 0);
         if let Some(answer) = self.answers.get_mut(index) {
-            answer.list = list;
             if is_complete {
                 answer.at = now.instant;
             }
@@ -128,15 +126,6 @@ impl Topology {
         }
     }
 
-    /// Handles a report about the local node.
-    fn handle_local(&mut self, local: &Node) {
-        if self.is_local_leaving != local.is_leaving() {
-            self.is_local_leaving = local.is_leaving();
-            // Earlier lists describe the local node differently.
-            self.forget_lists();
-        }
-    }
-
     /// Returns the number of a part, or the next number for a new part.
     fn part_index(&self, part: Option<&Arc<str>>) -> Result<usize, ReportRefused> {
         let known = self.answers.iter().position(|answer| answer.part.as_ref() == part);
@@ -147,7 +136,7 @@ impl Topology {
     /// Adds a part if it is new.
     fn add_part(&mut self, index: usize, part: Option<Arc<str>>, now: Now) {
         if index >= self.answers.len() {
-            self.answers.push(Answer { part, list: None, at: now.instant, is_awaited: true });
+            self.answers.push(Answer { part, at: now.instant, is_awaited: true });
         }
     }
 
@@ -171,7 +160,7 @@ impl Topology {
         }
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
         if let Ok(index) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
-            self.handle_local(&upserts.remove(index));
+            self.is_local_leaving = upserts.remove(index).is_leaving();
         }
         let mut accepted = Accepted::default();
         for name in &removals {
@@ -181,7 +170,6 @@ impl Topology {
             }
         }
         if !upserts.is_empty() {
-            self.forget_lists();
             self.set_ttl(changes.ttl, now.instant);
         }
         let confirmation = Confirmation { now, part: 1 << index };
@@ -190,7 +178,7 @@ impl Topology {
         Ok(accepted)
     }
 
-    /// Compares a list with the last one of the same part, or if there is none, with all nodes.
+    /// Compares a list with the known nodes. An unchanged record is compared as bytes, and is not decoded.
     fn difference(
         &self,
         part: usize,
@@ -198,15 +186,6 @@ impl Topology {
         local: Option<&NodeName>,
     ) -> Result<Difference, NodeError> {
         let mut difference = Difference::default();
-        if let Some(last) = self.answers.get(part).and_then(|answer| answer.list.as_ref()) {
-            let changes = nodes.changes_since(last);
-            for record in changes.upserted {
-                difference.compare(record, self.find(record), part, local)?;
-            }
-            let missing = changes.removed.into_iter().filter_map(|record| self.find(record));
-            difference.missing.extend(missing.map(|known| known.node.name().clone()));
-            return Ok(difference);
-        }
         // Both are in the order of names.
         let mut known = self.nodes.iter().peekable();
         for record in nodes.iter() {
@@ -220,10 +199,6 @@ impl Topology {
         Ok(difference)
     }
 
-    fn find(&self, record: NodeRef<'_>) -> Option<&ReportedNode> {
-        self.nodes.get(str::from_utf8(record.name).ok()?)
-    }
-
     /// Confirms the nodes that are known. Returns the others.
     fn confirm_known(
         &mut self,
@@ -232,7 +207,7 @@ impl Topology {
         accepted: &mut Accepted,
     ) -> Vec<Node> {
         let Confirmation { now, part } = confirmation;
-        let (mut new, mut is_described_again) = (Vec::new(), false);
+        let mut new = Vec::new();
         for node in nodes {
             let Some(known) = self.nodes.get_mut(node.name()) else {
                 new.push(node);
@@ -244,7 +219,6 @@ impl Topology {
                 let recovery = recovery(known, &node);
                 accepted.changes.push(NodeChange { recovery, ..NodeChange::new(node.name()) });
                 known.node = node;
-                is_described_again |= known.parts & !part != 0;
             }
             known.reported_at = now.instant;
             known.parts = if absence.is_some() { part } else { known.parts | part };
@@ -253,10 +227,6 @@ impl Topology {
                 let name = known.node.name().clone();
                 self.unconfirmed.remove(&name);
             }
-        }
-        if is_described_again {
-            // The last list of another part describes a node differently.
-            self.forget_lists();
         }
         new
     }

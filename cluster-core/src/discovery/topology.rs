@@ -17,7 +17,6 @@ use crate::{
     reason::Reason,
     status::Health,
     time::{Now, later},
-    view::NodeList,
 };
 
 /// Longest time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
@@ -74,9 +73,6 @@ pub(crate) struct Topology {
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) part: Option<Arc<str>>,
-    /// The list, if it is complete and each of its nodes is confirmed as the list describes it. The next list is compared
-    /// with it, which is much faster than comparing all nodes.
-    pub(super) list: Option<NodeList>,
     /// Time of the last complete list.
     pub(super) at: Instant,
     /// Whether the part has only been announced, by an empty partial list.
@@ -184,20 +180,10 @@ impl Topology {
         node.status == Status::Confirmed && at >= due && now <= later(at, ANNOUNCEMENT_AGE_MAX)
     }
 
-    /// Removes a node. The next list is compared with all nodes, because it may contain this one.
+    /// Removes a node, and returns whether it was known.
     pub(crate) fn remove(&mut self, node: &NodeName) -> bool {
         self.unconfirmed.remove(node);
-        let was_confirmed = |removed: ReportedNode| removed.absence().is_none();
-        let removed = self.nodes.remove(node);
-        let is_known = removed.is_some();
-        if removed.is_some_and(was_confirmed) {
-            self.forget_lists();
-        }
-        is_known
-    }
-
-    pub(crate) fn forget_lists(&mut self) {
-        self.answers.iter_mut().for_each(|answer| answer.list = None);
+        self.nodes.remove(node).is_some()
     }
 
     /// Adds a node from before the restart of the daemon.
@@ -237,7 +223,6 @@ impl Topology {
             return self.remove(name);
         }
         node.parts &= other_parts;
-        self.forget_lists();
         false
     }
 
@@ -321,7 +306,6 @@ impl Topology {
         let silent: Vec<_> = silent.into_iter().map(|(name, _)| name.clone()).collect();
         self.expiry_due = next;
         if !silent.is_empty() {
-            self.forget_lists();
             self.removal_due = Some(now.instant);
         }
         for name in silent {

@@ -159,7 +159,6 @@ impl Membership {
             for topology in self.topologies.values_mut() {
                 topology.is_local_leaving = topology.get(&name).is_some_and(|local| local.node.is_leaving());
                 topology.remove(&name);
-                topology.forget_lists();
             }
         }
         for connector in self.connectors.values_mut() {

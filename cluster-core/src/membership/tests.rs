@@ -19,15 +19,15 @@ mod world;
 
 use expect_test::Expect;
 
-use self::{script::Op, world::World};
+use self::world::World;
 
-/// Runs a script, and compares the events and effects of each operation, with the second in which they happened.
+/// Runs a transcript. Each line is an operation, followed by indented lines with the events and effects that it
+/// must cause, and the second in which they happen.
 #[track_caller]
 #[expect(clippy::needless_pass_by_value, reason = "callers pass the result of expect!")]
-fn check(script: impl IntoIterator<Item = Op>, expected: Expect) {
+fn check(transcript: Expect) {
+    let lines = transcript.data().lines().filter_map(|line| line.strip_prefix("        "));
     let mut world = World::new();
-    for op in script {
-        world.run(&op);
-    }
-    expected.assert_eq(&world.output);
+    world.run_script(lines.collect::<Vec<_>>().join("\n").leak());
+    transcript.assert_eq(&world.output);
 }

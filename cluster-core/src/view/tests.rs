@@ -1,8 +1,6 @@
-use std::collections::BTreeMap;
-
 use proptest::{
-    collection::{btree_map, vec},
-    prelude::{Just, ProptestConfig, Strategy, any, prop_oneof, proptest},
+    collection::vec,
+    prelude::{ProptestConfig, any, proptest},
 };
 
 use super::{LIST_BYTES_MAX, NodeList};
@@ -85,56 +83,8 @@ fn malformed_lists_are_rejected() {
     );
 }
 
-/// Returns the changed and the missing nodes, found by comparing name by name.
-fn changes(new: &NodeList, old: &NodeList) -> (Vec<Node>, Vec<Node>) {
-    let by_name = |list: &NodeList| -> BTreeMap<_, _> {
-        contents(list).into_iter().map(|node| (node.name().clone(), node)).collect()
-    };
-    let (new, old) = (by_name(new), by_name(old));
-    let named = new.iter().filter(|(name, node)| old.get(*name) != Some(node)).map(|(_, node)| node.clone());
-    let unnamed = old.iter().filter(|(name, _)| !new.contains_key(*name)).map(|(_, node)| node.clone());
-    (named.collect(), unnamed.collect())
-}
-
-fn lists() -> impl Strategy<Value = (NodeList, NodeList)> {
-    // Long and short values shift the records, equal ones make equal bytes in different places.
-    let zone = || prop_oneof![Just("x".to_owned()), Just("xx".to_owned()), Just("y".repeat(700))];
-    let nodes = btree_map("[ab]{1,3}", zone(), 0..14);
-    let edits = vec((any::<proptest::sample::Index>(), "[ab]{1,3}", zone(), any::<bool>()), 0..4);
-    (nodes, edits, any::<(bool, bool)>()).prop_map(|(nodes, edits, (shuffle_old, shuffle_new))| {
-        let mut new = nodes.clone();
-        for (pick, name, zone, add) in edits {
-            if add || new.is_empty() {
-                new.insert(name, zone);
-            } else {
-                let name = pick.get(&new.keys().cloned().collect::<Vec<_>>()).clone();
-                new.remove(&name);
-            }
-        }
-        let list = |nodes: &BTreeMap<String, String>, shuffle: bool| {
-            let mut nodes: Vec<_> = nodes.iter().map(|(name, zone)| (name.as_str(), zone.as_str())).collect();
-            if shuffle {
-                nodes.reverse();
-            }
-            NodeList::parse(encoded(nodes)).unwrap()
-        };
-        (list(&new, shuffle_new), list(&nodes, shuffle_old))
-    })
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, failure_persistence: None, ..ProptestConfig::default() })]
-
-    /// `changes_since` compares long stretches of bytes. It must find the same changes as a comparison by name.
-    #[test]
-    fn changes_are_those_of_a_comparison_by_name((new, old) in lists()) {
-        let found = new.changes_since(&old);
-        let nodes = |records: &[crate::node::NodeRef<'_>]| -> Vec<_> {
-            records.iter().map(|record| record.to_node().unwrap()).collect()
-        };
-        assert_eq!((nodes(&found.upserted), nodes(&found.removed)), changes(&new, &old));
-        assert_eq!(new == old, found.upserted.is_empty() && found.removed.is_empty());
-    }
 
     #[test]
     fn random_bytes_do_not_panic(
@@ -150,7 +100,6 @@ proptest! {
             list.iter().for_each(|record| drop(record.to_node()));
             let same = NodeList::parse(list.as_bytes().to_vec()).unwrap();
             assert_eq!(same, list);
-            assert!(same.changes_since(&list).upserted.is_empty());
         }
     }
 }

@@ -2,160 +2,108 @@
 
 use expect_test::expect;
 
-use super::{
-    check,
-    script::{Op, TCP, accept_all, apply, complete, connections, topology, up, wait},
-};
+use super::check;
 
 #[test]
 fn reports_about_the_local_node_are_ignored() {
-    check(
-        [
-            topology("t", TCP),
-            accept_all(TCP),
-            complete("t", "a me"),
-            apply("t", "+me~eu"),
-            up(TCP, "me"),
-            connections(TCP, "a me"),
-            Op::Unmanaged("t"),
-            complete("t", "a"),
-            complete("t", "a"),
-            apply("t", "-me"),
-            wait(60),
-            Op::Forget("me"),
-        ],
-        expect![[r#"
-            topology t by tcp
-                0.0 topology_changed t
-            tcp will answer ok
-            t is [a me]
-                0.0 node_discovered a discovered t=connecting
-                0.0 topology_changed t
-                0.0 -> tcp connect a
-                0.0 node_up a up t=up
-            t +[me~eu] -[]
-            tcp up me
-            tcp reports [a me]
-            unmanaged of t
-                []
-            t is [a]
-            t is [a]
-            t +[] -[me]
-            wait 60 s
-            forget me
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by tcp
+            0.0 topology_changed t
+        tcp will answer ok
+        t is [a me]
+            0.0 node_discovered a discovered t=connecting
+            0.0 topology_changed t
+            0.0 -> tcp connect a
+            0.0 node_up a up t=up
+        t +[me~eu] -[]
+        tcp up me
+        tcp reports [a me]
+        unmanaged of t
+            []
+        t is [a]
+        t is [a]
+        t +[] -[me]
+        wait 60 s
+        forget me
+    "#]]);
 }
 
 #[test]
 fn a_changed_local_node_is_updated() {
-    check(
-        [Op::Local("me/2:1.1~eu".into()), Op::Local("me/2:1.1~eu".into())],
-        expect![[r#"
+    check(expect![[r#"
         local me/2:1.1~eu
             0.0 node_updated me/2:1.1~eu up
         local me/2:1.1~eu
-    "#]],
-    );
+    "#]]);
 }
 
 /// Reports about the node and its connection no longer matter, and the previous local node is removed.
 #[test]
 fn a_member_can_become_the_local_node() {
-    check(
-        [
-            topology("t", TCP),
-            complete("t", "a b c"),
-            super::script::ok(TCP, "a"),
-            Op::Local("a".into()),
-            Op::Local("b".into()),
-            complete("t", "a b c"),
-        ],
-        expect![[r#"
-            topology t by tcp
-                0.0 topology_changed t
-            t is [a b c]
-                0.0 node_discovered a discovered t=connecting
-                0.0 node_discovered b discovered t=connecting
-                0.0 node_discovered c discovered t=connecting
-                0.0 topology_changed t
-                0.0 -> tcp connect a
-                0.0 -> tcp connect b
-            tcp answers a ok
-                0.0 node_up a up t=up
-                0.0 -> tcp connect c
-            local a
-                0.0 node_down me down
-                0.0 node_left me
-                0.0 node_updated a up
-            local b
-                0.0 node_down a down
-                0.0 node_left a
-                0.0 node_up b up
-                0.0 -> tcp cancel b
-            t is [a b c]
-                0.0 node_discovered a discovered t=connecting
-                0.0 -> tcp connect a
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by tcp
+            0.0 topology_changed t
+        t is [a b c]
+            0.0 node_discovered a discovered t=connecting
+            0.0 node_discovered b discovered t=connecting
+            0.0 node_discovered c discovered t=connecting
+            0.0 topology_changed t
+            0.0 -> tcp connect a
+            0.0 -> tcp connect b
+        tcp answers a ok
+            0.0 node_up a up t=up
+            0.0 -> tcp connect c
+        local a
+            0.0 node_down me down
+            0.0 node_left me
+            0.0 node_updated a up
+        local b
+            0.0 node_down a down
+            0.0 node_left a
+            0.0 node_up b up
+            0.0 -> tcp cancel b
+        t is [a b c]
+            0.0 node_discovered a discovered t=connecting
+            0.0 -> tcp connect a
+    "#]]);
 }
 
 /// Other members and connections do not change.
 #[test]
 fn the_local_node_is_down_while_it_is_absent() {
-    check(
-        [
-            topology("t", TCP),
-            accept_all(TCP),
-            complete("t", "a"),
-            Op::Presence(Ok(())),
-            Op::Presence(Err("connection closed")),
-            Op::Presence(Err("no such node")),
-            Op::Local("me/2".into()),
-            Op::Presence(Ok(())),
-        ],
-        expect![[r#"
-            topology t by tcp
-                0.0 topology_changed t
-            tcp will answer ok
-            t is [a]
-                0.0 node_discovered a discovered t=connecting
-                0.0 topology_changed t
-                0.0 -> tcp connect a
-                0.0 node_up a up t=up
-            present
-            absent: connection closed
-                0.0 node_down me down: connection closed
-            absent: no such node
-                0.0 node_updated me down: no such node
-            local me/2
-                0.0 node_updated me/2 down: no such node
-            present
-                0.0 node_up me/2 up
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by tcp
+            0.0 topology_changed t
+        tcp will answer ok
+        t is [a]
+            0.0 node_discovered a discovered t=connecting
+            0.0 topology_changed t
+            0.0 -> tcp connect a
+            0.0 node_up a up t=up
+        present
+        absent: connection closed
+            0.0 node_down me down: connection closed
+        absent: no such node
+            0.0 node_updated me down: no such node
+        local me/2
+            0.0 node_updated me/2 down: no such node
+        present
+            0.0 node_up me/2 up
+    "#]]);
 }
 
 #[test]
 fn a_local_node_that_was_never_present_is_discovered() {
-    check(
-        [
-            Op::Presence(Err("not attached yet")),
-            Op::Local("a".into()),
-            Op::Local("a/2".into()),
-            Op::Presence(Ok(())),
-        ],
-        expect![[r#"
-            absent: not attached yet
-                0.0 node_down me down: not attached yet
-            local a
-                0.0 node_left me
-                0.0 node_discovered a discovered
-                0.0 node_updated a discovered: not attached yet
-            local a/2
-                0.0 node_updated a/2 discovered: not attached yet
-            present
-                0.0 node_up a/2 up
-        "#]],
-    );
+    check(expect![[r#"
+        absent: not attached yet
+            0.0 node_down me down: not attached yet
+        local a
+            0.0 node_left me
+            0.0 node_discovered a discovered
+            0.0 node_updated a discovered: not attached yet
+        local a/2
+            0.0 node_updated a/2 discovered: not attached yet
+        present
+            0.0 node_up a/2 up
+    "#]]);
 }

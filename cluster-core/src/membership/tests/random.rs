@@ -250,23 +250,4 @@ proptest! {
             }
         }
     }
-
-    /// A list is normally compared with the previous one. The result must be the same as a comparison with all known
-    /// nodes.
-    #[test]
-    fn comparing_with_the_previous_list_changes_no_result(
-        script in vec(prop_oneof![3 => reports(), 1 => op()], 1..40).prop_map(Script)
-    ) {
-        let (mut world, mut other) = (World::new(), World::new());
-        other.forgets_lists = true;
-        for op in TOPOLOGIES.map(added).iter().chain(&script.0) {
-            world.run(op);
-            other.run(op);
-            let plain = |world: &World| {
-                let snapshot = world.snapshots.last().unwrap().clone();
-                (snapshot.revision, snapshot.members, snapshot.topologies)
-            };
-            assert_eq!(plain(&world), plain(&other));
-        }
-    }
 }

@@ -5,43 +5,32 @@ use expect_test::expect;
 use super::{
     check,
     scenario::{Connect, Scenario, TTL},
-    script::{Op, TCP, apply, complete, nodes, partial, topology, wait},
+    script::nodes,
 };
 use crate::view::{Changes, Report, View};
 
 /// The same list again changes nothing. A changed attribute causes `node_updated`.
 #[test]
 fn reported_nodes_become_members() {
-    check(
-        [
-            topology("t", None),
-            complete("t", "a b~eu"),
-            complete("t", "b~eu a"),
-            complete("t", "b~us a"),
-            complete("t", "a b~us"),
-        ],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a b~eu]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b~eu discovered t=none
-                0.0 node_up b~eu up t=none
-                0.0 topology_changed t
-            t is [b~eu a]
-            t is [b~us a]
-                0.0 node_updated b~us up t=none
-            t is [a b~us]
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a b~eu]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b~eu discovered t=none
+            0.0 node_up b~eu up t=none
+            0.0 topology_changed t
+        t is [b~eu a]
+        t is [b~us a]
+            0.0 node_updated b~us up t=none
+        t is [a b~us]
+    "#]]);
 }
 
 #[test]
 fn a_failed_lookup_removes_no_member() {
-    check(
-        [topology("t", None), complete("t", "a b"), Op::Degraded("t", "403"), wait(3_600)],
-        expect![[r#"
+    check(expect![[r#"
         topology t by none
             0.0 topology_changed t
         t is [a b]
@@ -53,283 +42,219 @@ fn a_failed_lookup_removes_no_member() {
         t degraded: 403
             0.0 topology_changed t: 403
         wait 3600 s
-    "#]],
-    );
+    "#]]);
 }
 
 #[test]
 fn a_partial_list_removes_no_member() {
-    check(
-        [topology("t", None), complete("t", "a b c"), partial("t", "d"), partial("t", ""), wait(3_600)],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a b c]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-                0.0 topology_changed t
-            t has [d]
-                0.0 node_discovered d discovered t=none
-                0.0 node_up d up t=none
-            t has []
-            wait 3600 s
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a b c]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+            0.0 topology_changed t
+        t has [d]
+            0.0 node_discovered d discovered t=none
+            0.0 node_up d up t=none
+        t has []
+        wait 3600 s
+    "#]]);
 }
 
 #[test]
 fn a_complete_list_after_a_partial_one_finds_all_missing_nodes() {
-    check(
-        [
-            topology("t", None),
-            complete("t", "a b c"),
-            partial("t", "a b"),
-            complete("t", "a b"),
-            complete("t", "a b"),
-        ],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a b c]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-                0.0 topology_changed t
-            t has [a b]
-            t is [a b]
-                0.0 node_updated c up t=none
-            t is [a b]
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a b c]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+            0.0 topology_changed t
+        t has [a b]
+        t is [a b]
+            0.0 node_updated c up t=none
+        t is [a b]
+    "#]]);
 }
 
 /// Both additions and removals take effect immediately.
 #[test]
 fn changes_are_applied_to_the_earlier_list() {
-    check(
-        [topology("t", None), complete("t", "a b c d e f"), apply("t", "+g -a"), apply("t", "-x +b~eu")],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a b c d e f]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-                0.0 node_discovered d discovered t=none
-                0.0 node_up d up t=none
-                0.0 node_discovered e discovered t=none
-                0.0 node_up e up t=none
-                0.0 node_discovered f discovered t=none
-                0.0 node_up f up t=none
-                0.0 topology_changed t
-            t +[g] -[a]
-                0.0 node_down a down t=none: the node left
-                0.0 node_left a: the node left
-                0.0 node_discovered g discovered t=none
-                0.0 node_up g up t=none
-            t +[b~eu] -[x]
-                0.0 node_updated b~eu up t=none
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a b c d e f]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+            0.0 node_discovered d discovered t=none
+            0.0 node_up d up t=none
+            0.0 node_discovered e discovered t=none
+            0.0 node_up e up t=none
+            0.0 node_discovered f discovered t=none
+            0.0 node_up f up t=none
+            0.0 topology_changed t
+        t +[g] -[a]
+            0.0 node_down a down t=none: the node left
+            0.0 node_left a: the node left
+            0.0 node_discovered g discovered t=none
+            0.0 node_up g up t=none
+        t +[b~eu] -[x]
+            0.0 node_updated b~eu up t=none
+    "#]]);
 }
 
 /// The topology shows the reason.
 #[test]
 fn changes_before_the_first_list_are_refused() {
-    check(
-        [
-            topology("t", None),
-            apply("t", "+a"),
-            complete("t", "a"),
-            apply("t", "+b"),
-            Op::Stop("t"),
-            Op::Start("t"),
-            apply("t", "+c"),
-            partial("t", ""),
-            apply("t", "+c"),
-        ],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t +[a] -[]
-                refused: report refused: the strategy reported changes before its first list
-                0.0 topology_changed t: report refused: the strategy reported changes before its first list
-            t is [a]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 topology_changed t
-            t +[b] -[]
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-            strategy of t stops
-            strategy of t starts
-            t +[c] -[]
-                refused: report refused: the strategy reported changes before its first list
-                0.0 topology_changed t: report refused: the strategy reported changes before its first list
-            t has []
-                0.0 topology_changed t
-            t +[c] -[]
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t +[a] -[]
+            refused: report refused: the strategy reported changes before its first list
+            0.0 topology_changed t: report refused: the strategy reported changes before its first list
+        t is [a]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 topology_changed t
+        t +[b] -[]
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+        strategy of t stops
+        strategy of t starts
+        t +[c] -[]
+            refused: report refused: the strategy reported changes before its first list
+            0.0 topology_changed t: report refused: the strategy reported changes before its first list
+        t has []
+            0.0 topology_changed t
+        t +[c] -[]
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+    "#]]);
 }
 
 /// Known nodes in the same report are renewed. An ignored node becomes a member when there is room.
 #[test]
 fn members_max_ignores_only_new_nodes() {
-    check(
-        [
-            Op::Small("t"),
-            complete("t", "a b c").with(10),
-            wait(8),
-            apply("t", "+a +b +c +d").with(10),
-            wait(8),
-            complete("t", "a b c d"),
-            complete("t", "a b c d"),
-            apply("t", "-c"),
-            complete("t", "a b d"),
-        ],
-        expect![[r#"
-            small topology t
-                0.0 topology_changed t
-            t is [a b c] for 10 s
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-                0.0 topology_changed t
-            wait 8 s
-            t +[a b c d] -[] for 10 s
-                8.0 topology_changed t: new nodes are ignored (1): the topology has 3 members
-            wait 8 s
-            t is [a b c d]
-            t is [a b c d]
-            t +[] -[c]
-                16.0 node_down c down t=none: the node left
-                16.0 node_left c: the node left
-                16.0 topology_changed t
-            t is [a b d]
-                16.0 node_discovered d discovered t=none
-                16.0 node_up d up t=none
-        "#]],
-    );
+    check(expect![[r#"
+        small topology t
+            0.0 topology_changed t
+        t is [a b c] for 10 s
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+            0.0 topology_changed t
+        wait 8 s
+        t +[a b c d] -[] for 10 s
+            8.0 topology_changed t: new nodes are ignored (1): the topology has 3 members
+        wait 8 s
+        t is [a b c d]
+        t is [a b c d]
+        t +[] -[c]
+            16.0 node_down c down t=none: the node left
+            16.0 node_left c: the node left
+            16.0 topology_changed t
+        t is [a b d]
+            16.0 node_discovered d discovered t=none
+            16.0 node_up d up t=none
+    "#]]);
 }
 
 /// A source that always reports new nodes has at most twice `members_max`: those that it reports, and as many missing
 /// ones.
 #[test]
 fn a_source_that_always_reports_new_nodes_is_limited() {
-    check(
-        [
-            Op::Small("t"),
-            complete("t", "a b c"),
-            complete("t", "d e f"),
-            complete("t", "g h i"),
-            wait(10),
-            complete("t", "g h i"),
-        ],
-        expect![[r#"
-            small topology t
-                0.0 topology_changed t
-            t is [a b c]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 node_discovered c discovered t=none
-                0.0 node_up c up t=none
-                0.0 topology_changed t
-            t is [d e f]
-                0.0 node_updated a up t=none
-                0.0 node_updated b up t=none
-                0.0 node_updated c up t=none
-                0.0 node_discovered d discovered t=none
-                0.0 node_up d up t=none
-                0.0 node_discovered e discovered t=none
-                0.0 node_up e up t=none
-                0.0 node_discovered f discovered t=none
-                0.0 node_up f up t=none
-            t is [g h i]
-                0.0 node_updated d up t=none
-                0.0 node_updated e up t=none
-                0.0 node_updated f up t=none
-                0.0 topology_changed t: new nodes are ignored (3): the topology has 3 members
-            wait 10 s
-                10.0 node_down a down t=none: no longer reported by its strategy
-                10.0 node_left a: no longer reported by its strategy
-                10.0 node_down b down t=none: no longer reported by its strategy
-                10.0 node_left b: no longer reported by its strategy
-                10.0 node_down c down t=none: no longer reported by its strategy
-                10.0 node_left c: no longer reported by its strategy
-                10.0 node_down d down t=none: no longer reported by its strategy
-                10.0 node_left d: no longer reported by its strategy
-                10.0 node_down e down t=none: no longer reported by its strategy
-                10.0 node_left e: no longer reported by its strategy
-                10.0 node_down f down t=none: no longer reported by its strategy
-                10.0 node_left f: no longer reported by its strategy
-            t is [g h i]
-                10.0 node_discovered g discovered t=none
-                10.0 node_up g up t=none
-                10.0 node_discovered h discovered t=none
-                10.0 node_up h up t=none
-                10.0 node_discovered i discovered t=none
-                10.0 node_up i up t=none
-                10.0 topology_changed t
-        "#]],
-    );
+    check(expect![[r#"
+        small topology t
+            0.0 topology_changed t
+        t is [a b c]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 node_discovered c discovered t=none
+            0.0 node_up c up t=none
+            0.0 topology_changed t
+        t is [d e f]
+            0.0 node_updated a up t=none
+            0.0 node_updated b up t=none
+            0.0 node_updated c up t=none
+            0.0 node_discovered d discovered t=none
+            0.0 node_up d up t=none
+            0.0 node_discovered e discovered t=none
+            0.0 node_up e up t=none
+            0.0 node_discovered f discovered t=none
+            0.0 node_up f up t=none
+        t is [g h i]
+            0.0 node_updated d up t=none
+            0.0 node_updated e up t=none
+            0.0 node_updated f up t=none
+            0.0 topology_changed t: new nodes are ignored (3): the topology has 3 members
+        wait 10 s
+            10.0 node_down a down t=none: no longer reported by its strategy
+            10.0 node_left a: no longer reported by its strategy
+            10.0 node_down b down t=none: no longer reported by its strategy
+            10.0 node_left b: no longer reported by its strategy
+            10.0 node_down c down t=none: no longer reported by its strategy
+            10.0 node_left c: no longer reported by its strategy
+            10.0 node_down d down t=none: no longer reported by its strategy
+            10.0 node_left d: no longer reported by its strategy
+            10.0 node_down e down t=none: no longer reported by its strategy
+            10.0 node_left e: no longer reported by its strategy
+            10.0 node_down f down t=none: no longer reported by its strategy
+            10.0 node_left f: no longer reported by its strategy
+        t is [g h i]
+            10.0 node_discovered g discovered t=none
+            10.0 node_up g up t=none
+            10.0 node_discovered h discovered t=none
+            10.0 node_up h up t=none
+            10.0 node_discovered i discovered t=none
+            10.0 node_up i up t=none
+            10.0 topology_changed t
+    "#]]);
 }
 
 #[test]
 fn a_report_with_an_invalid_record_changes_nothing() {
-    check(
-        [
-            topology("t", None),
-            complete("t", "a b"),
-            complete("t", "c ? d"),
-            apply("t", "+c +?"),
-            apply("t", "+c -?"),
-            complete("t", "a b"),
-        ],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a b]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 node_discovered b discovered t=none
-                0.0 node_up b up t=none
-                0.0 topology_changed t
-            t is [c ? d]
-                refused: report refused: node name "no" is not of the form name@host
-                0.0 topology_changed t: report refused: node name "no" is not of the form name@host
-            t +[c ?] -[]
-                refused: report refused: node name "no" is not of the form name@host
-            t +[c] -[?]
-                refused: report refused: node name "no" is not of the form name@host
-            t is [a b]
-                0.0 topology_changed t
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a b]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 node_discovered b discovered t=none
+            0.0 node_up b up t=none
+            0.0 topology_changed t
+        t is [c ? d]
+            refused: report refused: node name "no" is not of the form name@host
+            0.0 topology_changed t: report refused: node name "no" is not of the form name@host
+        t +[c ?] -[]
+            refused: report refused: node name "no" is not of the form name@host
+        t +[c] -[?]
+            refused: report refused: node name "no" is not of the form name@host
+        t is [a b]
+            0.0 topology_changed t
+    "#]]);
 }
 
 #[test]
 fn the_last_record_of_a_repeated_name_is_used() {
-    check(
-        [topology("t", None), complete("t", "b~eu a~eu b~us a~us"), apply("t", "+c~eu +c~us")],
-        expect![[r#"
+    check(expect![[r#"
         topology t by none
             0.0 topology_changed t
         t is [b~eu a~eu b~us a~us]
@@ -341,46 +266,35 @@ fn the_last_record_of_a_repeated_name_is_used() {
         t +[c~eu c~us] -[]
             0.0 node_discovered c~us discovered t=none
             0.0 node_up c~us up t=none
-    "#]],
-    );
+    "#]]);
 }
 
 /// A topology with the name of an existing one replaces it.
 #[test]
 fn removing_a_topology_removes_its_members() {
-    check(
-        [
-            topology("t", None),
-            complete("t", "a"),
-            topology("t", TCP),
-            complete("t", "b"),
-            Op::Remove("t"),
-            complete("t", "c"),
-        ],
-        expect![[r#"
-            topology t by none
-                0.0 topology_changed t
-            t is [a]
-                0.0 node_discovered a discovered t=none
-                0.0 node_up a up t=none
-                0.0 topology_changed t
-            topology t by tcp
-                0.0 node_down a down t=none: the topology was removed
-                0.0 node_left a: the topology was removed
-                0.0 topology_changed t: the topology was removed
-                0.0 topology_changed t
-            t is [b]
-                0.0 node_discovered b discovered t=connecting
-                0.0 topology_changed t
-                0.0 -> tcp connect b
-            remove t
-                0.0 node_left b: the topology was removed
-                0.0 topology_changed t: the topology was removed
-                0.0 -> tcp cancel b
-            t is [c]
-                refused: bug: no topology t
-        "#]],
-    );
+    check(expect![[r#"
+        topology t by none
+            0.0 topology_changed t
+        t is [a]
+            0.0 node_discovered a discovered t=none
+            0.0 node_up a up t=none
+            0.0 topology_changed t
+        topology t by tcp
+            0.0 node_down a down t=none: the topology was removed
+            0.0 node_left a: the topology was removed
+            0.0 topology_changed t: the topology was removed
+            0.0 topology_changed t
+        t is [b]
+            0.0 node_discovered b discovered t=connecting
+            0.0 topology_changed t
+            0.0 -> tcp connect b
+        remove t
+            0.0 node_left b: the topology was removed
+            0.0 topology_changed t: the topology was removed
+            0.0 -> tcp cancel b
+        t is [c]
+            refused: bug: no topology t
+    "#]]);
 }
 
 /// `Completeness::Partial`: nodes that are absent do not change.

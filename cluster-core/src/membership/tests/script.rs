@@ -81,52 +81,6 @@ pub(super) fn topology(name: &'static str, connector: Option<ConnectorId>) -> Op
     Op::Topology(name, connector, PrunePolicy::default())
 }
 
-pub(super) fn complete(topology: &'static str, nodes: &str) -> Op {
-    Op::Complete(topology, nodes.to_owned(), None)
-}
-
-pub(super) fn partial(topology: &'static str, nodes: &str) -> Op {
-    Op::Partial(topology, nodes.to_owned(), None)
-}
-
-/// Reports changes. Each node starts with `+` or `-`.
-pub(super) fn apply(topology: &'static str, changes: &str) -> Op {
-    let pick = |sign: char| {
-        let nodes: Vec<_> = changes.split_whitespace().filter_map(|node| node.strip_prefix(sign)).collect();
-        nodes.join(" ")
-    };
-    Op::Apply(topology, pick('+'), pick('-'), None)
-}
-
-pub(super) fn up(connector: Option<ConnectorId>, nodes: &str) -> Op {
-    Op::Up(connector.unwrap(), 1, nodes.to_owned())
-}
-
-pub(super) fn down(connector: Option<ConnectorId>, nodes: &str) -> Op {
-    Op::Down(connector.unwrap(), 1, nodes.to_owned())
-}
-
-pub(super) fn connections(connector: Option<ConnectorId>, nodes: &str) -> Op {
-    Op::Connections(connector.unwrap(), 1, nodes.to_owned())
-}
-
-pub(super) fn list(connector: Option<ConnectorId>, nodes: &str) -> Op {
-    Op::List(connector.unwrap(), 1, nodes.to_owned())
-}
-
-pub(super) fn ok(connector: Option<ConnectorId>, node: &'static str) -> Op {
-    Op::Answer(connector.unwrap(), node, Ok(()))
-}
-
-pub(super) fn fail(connector: Option<ConnectorId>, node: &'static str, reason: &'static str) -> Op {
-    Op::Answer(connector.unwrap(), node, Err(reason))
-}
-
-/// Ends the last operation of a node: the connector refuses to disconnect it.
-pub(super) fn retains(connector: Option<ConnectorId>, node: &'static str) -> Op {
-    Op::Answer(connector.unwrap(), node, Err(RETAINED))
-}
-
 pub(super) fn accept_all(connector: Option<ConnectorId>) -> Op {
     Op::AnswerAll(connector.unwrap(), Some(Ok(())))
 }
@@ -135,37 +89,64 @@ pub(super) fn reject_all(connector: Option<ConnectorId>, reason: &'static str) -
     Op::AnswerAll(connector.unwrap(), Some(Err(reason)))
 }
 
-pub(super) fn answer_none(connector: Option<ConnectorId>) -> Op {
-    Op::AnswerAll(connector.unwrap(), None)
-}
-
-pub(super) fn started(connector: Option<ConnectorId>) -> Op {
-    Op::Started(connector.unwrap())
-}
-
-pub(super) fn stopped(connector: Option<ConnectorId>) -> Op {
-    Op::Stopped(connector.unwrap())
-}
-
 pub(super) fn wait(seconds: u64) -> Op {
     Op::Wait(Duration::from_secs(seconds))
 }
 
 impl Op {
-    /// Returns the same operation with a time to live in seconds, or with another generation of connections.
-    pub(super) fn with(mut self, number: u64) -> Self {
-        match &mut self {
-            Self::Complete(_, _, ttl) | Self::Partial(_, _, ttl) | Self::Apply(_, _, _, ttl) => {
-                *ttl = Some(number);
-            }
-            Self::Up(_, generation, _)
-            | Self::Down(_, generation, _)
-            | Self::Connections(_, generation, _)
-            | Self::List(_, generation, _) => *generation = number,
-            other => panic!("{other} has no number"),
+    /// Parses a line of a script. `Display` prints the same syntax.
+    pub(super) fn parse(line: &'static str) -> Self {
+        let (text, reason) = line.split_once(": ").unwrap_or((line, ""));
+        let (text, ttl) = split_number(text, " for ", " s");
+        let (text, generation) = split_number(text, " (generation ", ")");
+        let generation = generation.unwrap_or(1);
+        let list = |index: usize| text.split(['[', ']']).nth(index * 2 + 1).unwrap().to_owned();
+        let id = |name| [TCP, ERL].into_iter().flatten().find(|id| connector(*id) == name);
+        let result = |word| match word {
+            "ok" => Ok(()),
+            RETAINED => Err(RETAINED),
+            _ => Err(reason),
+        };
+        let words: Vec<_> = text.split(' ').collect();
+        match (id(words[0]), words.as_slice()) {
+            (Some(id), [_, "up", nodes @ ..]) => Self::Up(id, generation, nodes.join(" ")),
+            (Some(id), [_, "down", nodes @ ..]) => Self::Down(id, generation, nodes.join(" ")),
+            (Some(id), [_, "reports", ..]) => Self::Connections(id, generation, list(0)),
+            (Some(id), [_, "lists", ..]) => Self::List(id, generation, list(0)),
+            (Some(id), [_, "gives", "no", "list,", word]) => Self::NoList(id, result(word)),
+            (Some(id), [_, "answers", node, word]) => Self::Answer(id, node, result(word)),
+            (Some(id), [_, "will", "answer", word]) => Self::AnswerAll(id, Some(result(word))),
+            (Some(id), [_, "will", "be", "silent"]) => Self::AnswerAll(id, None),
+            (Some(id), [_, "starts"]) => Self::Started(id),
+            (Some(id), [_, "stops"]) => Self::Stopped(id),
+            (Some(id), [_, "available"]) => Self::Available(id),
+            (Some(id), [_, "unavailable"]) => Self::Unavailable(id, reason),
+            (Some(id), [_, "problem"]) => Self::Problem(id, Some(reason).filter(|reason| *reason != "none")),
+            (_, ["topology", name, "by", connector]) => topology(name, id(connector)),
+            (_, ["small", "topology", name]) => Self::Small(name),
+            (_, ["remove", name]) => id(name).map_or(Self::Remove(name), Self::RemoveConnector),
+            (_, [name, "is", ..]) => Self::Complete(name, list(0), ttl),
+            (_, [name, "has", ..]) => Self::Partial(name, list(0), ttl),
+            (_, [name, first, ..]) if first.starts_with('+') => Self::Apply(name, list(0), list(1), ttl),
+            (_, [name, "degraded"]) => Self::Degraded(name, reason),
+            (_, ["strategy", "of", name, "starts"]) => Self::Start(name),
+            (_, ["strategy", "of", name, "stops"]) => Self::Stop(name),
+            (_, ["forget", node]) => Self::Forget(node),
+            (_, ["explain", node]) => Self::Explain(node),
+            (_, ["unmanaged", "of", name]) => Self::Unmanaged(name),
+            (_, ["local", node]) => Self::Local((*node).to_owned()),
+            (_, ["present"]) => Self::Presence(Ok(())),
+            (_, ["absent"]) => Self::Presence(Err(reason)),
+            (_, ["wait", seconds, "s"]) => Self::Wait(Duration::from_secs_f64(seconds.parse().unwrap())),
+            _ => panic!("{line:?} is not an operation; add it to Op::parse"),
         }
-        self
     }
+}
+
+/// Splits off a number at the end of a line, which stands between two texts.
+fn split_number(line: &'static str, before: &str, after: &str) -> (&'static str, Option<u64>) {
+    let parts = line.strip_suffix(after).and_then(|line| line.rsplit_once(before));
+    parts.map_or((line, None), |(rest, number)| (rest, Some(number.parse().unwrap())))
 }
 
 /// Returns the name of a node in a script.

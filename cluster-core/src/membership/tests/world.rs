@@ -57,8 +57,6 @@ pub(super) struct World {
     pub(super) events: Vec<Event>,
     /// Snapshots after each step.
     pub(super) snapshots: Vec<Snapshot>,
-    /// Whether each list is compared with all known nodes instead of the previous list.
-    pub(super) forgets_lists: bool,
     /// Number of calls of `handle_timeout`.
     pub(super) timeouts: usize,
     begin: Instant,
@@ -85,7 +83,6 @@ impl World {
             output: String::new(),
             events: Vec::new(),
             snapshots: Vec::new(),
-            forgets_lists: false,
             timeouts: 0,
             begin,
             now: begin,
@@ -110,6 +107,13 @@ impl World {
         world.observe();
         world.output.clear();
         world
+    }
+
+    /// Runs the operations of a script, one in each line. Indented lines are expected output, and are skipped.
+    pub(super) fn run_script(&mut self, script: &'static str) {
+        for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with(' ')) {
+            self.run(&Op::parse(line));
+        }
     }
 
     pub(super) fn run(&mut self, op: &Op) {
@@ -286,9 +290,6 @@ impl World {
     }
 
     fn report(&mut self, name: &str, report: Report) {
-        if self.forgets_lists {
-            self.membership.topologies.values_mut().for_each(super::super::Topology::forget_lists);
-        }
         let before = self.membership.snapshot().members;
         let outcome = self.membership.handle_report(&topology(name), report, self.now());
         if let Err(refused) = &outcome {
