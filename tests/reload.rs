@@ -379,7 +379,7 @@ fn changes_the_attributes_of_the_local_node() {
     let (host, other) = (lan.start_with(text.clone()), lan.start(B, ""));
     other.wait_up(&[SELF, B]);
     let described = text.replace("[topologies.lan]", "attributes = { zone = \"eu-1\" }\n[topologies.lan]");
-    assert_eq!(reload(&host, &described), "no changes\n");
+    assert_eq!(reload(&host, &described), "changed    [node]\n1 topology unchanged\n");
     for host in [&host, &other] {
         host.wait("the zone", |view| view.members[SELF]["attributes"]["zone"] == "eu-1");
         check_only_lost(host, &[]);

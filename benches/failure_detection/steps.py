@@ -37,7 +37,7 @@ def form(cluster):
 
 
 def rest(cluster, options):
-    # Serf repeats the news of the joins for some seconds.
+    # Serf retransmits the joins for some seconds.
     cluster.wait(options.rest_seconds / 2)
     began, before = now(), (*cluster.network.packets(), cluster.cpu_seconds())
     cluster.wait(options.rest_seconds)

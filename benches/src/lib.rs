@@ -8,7 +8,6 @@
 
 mod lines;
 mod process;
-pub mod rollout;
 
 use std::{process::ExitCode, thread, time::Duration};
 
@@ -23,7 +22,7 @@ pub use self::{
 pub const ROUNDS: usize = 5;
 
 /// Longest time to wait for anything. A benchmark that waits longer fails.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Blocks the thread for a time.
 #[expect(clippy::disallowed_methods, reason = "benchmarks measure idle programs, and poll for results")]

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{PATIENCE, wall};
+use crate::{WAIT_MAX, wall};
 
 /// Lines with their arrival times.
 #[derive(Debug)]
@@ -54,13 +54,13 @@ impl Lines {
     /// Waits for a line, and returns its arrival time. `what` describes the expected event in errors.
     ///
     /// # Errors
-    /// The line did not arrive within [`PATIENCE`].
+    /// The line did not arrive within [`WAIT_MAX`].
     pub fn wait(
         &self,
         what: &str,
         mut is_expected: impl FnMut(&str) -> bool,
     ) -> Result<Duration, Box<dyn Error>> {
-        let deadline = wall() + PATIENCE;
+        let deadline = wall() + WAIT_MAX;
         loop {
             let left = deadline.saturating_sub(wall());
             let received =

@@ -328,6 +328,9 @@ pub struct Reload {
     pub topologies: BTreeMap<String, Vec<TopologyName>>,
     /// Hooks by change: `added`, `changed` or `removed`.
     pub hooks: BTreeMap<String, Vec<String>>,
+    /// Other tables that have changed: `node`, `failure_detector`, `plugins` or `ready`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<String>,
     /// One message for each plugin file that was added, replaced, rejected or removed.
     pub plugin_files: Vec<String>,
     /// Valid settings that are probably unintended.

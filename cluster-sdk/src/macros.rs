@@ -1,4 +1,4 @@
-//! Macros that define the exports of a plugin.
+//! Macros that define the exports and the options of a plugin.
 
 /// Exports strategies and connectors from a shared library. It also defines `pub fn plugin()`, for programs
 /// that link the crate.
@@ -110,5 +110,49 @@ macro_rules! __plugin_export {
 macro_rules! __plugin_entry {
     () => {
         $crate::abi::PluginEntry::new::<Exports>(env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"), &HEADER)
+    };
+}
+
+/// Makes a type an option that is written as a string: implements `Deserialize` through `FromStr`, and `JsonSchema`.
+///
+/// The message of the parse error appears with the place of the option. Further keys of the
+/// [JSON Schema](https://json-schema.org/understanding-json-schema/reference/string) may follow the type.
+///
+/// ```
+/// struct Zone(String);
+///
+/// impl std::str::FromStr for Zone {
+///     type Err = &'static str;
+///     fn from_str(text: &str) -> Result<Self, Self::Err> {
+///         text.contains('-').then(|| Self(text.to_owned())).ok_or("write a zone such as eu-1")
+///     }
+/// }
+///
+/// cluster_sdk::string_option!(Zone, "examples": ["eu-1"]);
+/// assert!(cluster_sdk::serde_json::from_str::<Zone>(r#""eu""#).is_err());
+/// ```
+#[macro_export]
+macro_rules! string_option {
+    ($type:ident $(, $($schema:tt)*)?) => {
+        impl<'de> $crate::serde::Deserialize<'de> for $type {
+            fn deserialize<D: $crate::serde::Deserializer<'de>>(
+                deserializer: D,
+            ) -> ::std::result::Result<Self, D::Error> {
+                let text: ::std::string::String = $crate::serde::Deserialize::deserialize(deserializer)?;
+                text.parse().map_err($crate::serde::de::Error::custom)
+            }
+        }
+
+        impl $crate::schemars::JsonSchema for $type {
+            fn inline_schema() -> bool {
+                true
+            }
+            fn schema_name() -> ::std::borrow::Cow<'static, str> {
+                ::std::stringify!($type).into()
+            }
+            fn json_schema(_: &mut $crate::schemars::SchemaGenerator) -> $crate::schemars::Schema {
+                $crate::schemars::json_schema!({ "type": "string", $($($schema)*)? })
+            }
+        }
     };
 }

@@ -1,12 +1,8 @@
 //! Option for the part of node names before the `@`.
 
-use std::{borrow::Cow, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
 
-use cluster_sdk::{
-    NodeName,
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
-};
+use cluster_sdk::NodeName;
 
 /// Part of all node names before the `@`.
 #[derive(Clone, PartialEq, Eq)]
@@ -40,23 +36,7 @@ impl fmt::Debug for Basename {
     }
 }
 
-impl<'de> Deserialize<'de> for Basename {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Basename {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Basename".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "minLength": 1, "pattern": "^[^@\\s]+$" })
-    }
-}
+cluster_sdk::string_option!(Basename, "minLength": 1, "pattern": "^[^@\\s]+$");
 
 #[cfg(test)]
 mod tests {

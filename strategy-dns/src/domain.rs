@@ -1,11 +1,7 @@
 //! Options with DNS names.
 
-use std::{borrow::Cow, fmt, net::IpAddr, str::FromStr};
+use std::{fmt, net::IpAddr, str::FromStr};
 
-use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
-};
 use hickory_resolver::proto::rr::Name;
 
 /// DNS name. With a trailing dot it is absolute. Otherwise the search list applies.
@@ -65,23 +61,7 @@ impl fmt::Debug for Domain {
     }
 }
 
-impl<'de> Deserialize<'de> for Domain {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Domain {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Domain".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "description": "a DNS name" })
-    }
-}
+cluster_sdk::string_option!(Domain, "description": "a DNS name");
 
 #[cfg(test)]
 mod tests {

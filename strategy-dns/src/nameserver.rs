@@ -1,15 +1,9 @@
 //! Addresses of name servers in configs and in `resolv.conf`.
 
 use std::{
-    borrow::Cow,
     fmt,
     net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6},
     str::FromStr,
-};
-
-use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
 };
 
 /// Default port of DNS.
@@ -67,23 +61,7 @@ impl fmt::Display for Nameserver {
     }
 }
 
-impl<'de> Deserialize<'de> for Nameserver {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Nameserver {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Nameserver".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "description": "an IP address, with or without a port" })
-    }
-}
+cluster_sdk::string_option!(Nameserver, "description": "an IP address, with or without a port");
 
 #[cfg(test)]
 mod tests {

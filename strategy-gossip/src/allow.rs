@@ -5,15 +5,10 @@
 //! Addresses outside of the networks are left out.
 
 use std::{
-    borrow::Cow,
     net::{IpAddr, SocketAddr},
     str::FromStr,
 };
 
-use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
-};
 use ipnet::IpNet;
 
 /// Network, such as `10.0.0.0/8` or `fd00::/8`, or a single address.
@@ -73,23 +68,7 @@ impl FromStr for Network {
     }
 }
 
-impl<'de> Deserialize<'de> for Network {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Network {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Network".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "description": "a network such as 10.0.0.0/8, or a single address" })
-    }
-}
+cluster_sdk::string_option!(Network, "description": "a network such as 10.0.0.0/8, or a single address");
 
 #[cfg(test)]
 mod tests {

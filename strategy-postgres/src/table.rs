@@ -2,11 +2,6 @@
 
 use std::{fmt, str::FromStr};
 
-use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator},
-    serde::{Deserialize, Deserializer, de::Error as _},
-};
-
 /// Maximum length of an identifier of PostgreSQL.
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
 
@@ -192,20 +187,4 @@ impl fmt::Display for TableNameError {
 
 impl std::error::Error for TableNameError {}
 
-impl<'de> Deserialize<'de> for TableName {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
-    }
-}
-
-impl JsonSchema for TableName {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        String::schema_name()
-    }
-    fn inline_schema() -> bool {
-        true
-    }
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        String::json_schema(generator)
-    }
-}
+cluster_sdk::string_option!(TableName);

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use benches::{Lines, PATIENCE, Process, Table, median, ns_each, pause, percentile, wall};
+use benches::{Lines, Process, Table, WAIT_MAX, median, ns_each, pause, percentile, wall};
 use serde_json::Value;
 
 /// Number of clusters that each program forms.
@@ -321,7 +321,7 @@ fn is_event(kind: &str, node: &str) -> impl Fn(&str) -> bool {
 
 /// Waits until a condition holds.
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool, Box<dyn Error>>) -> Result<(), Box<dyn Error>> {
-    let deadline = wall() + PATIENCE;
+    let deadline = wall() + WAIT_MAX;
     while !holds()? {
         if wall() > deadline {
             return Err(format!("waited for {what}").into());

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use benches::{Memory, PATIENCE, Process, Table, pause, percentile, wall};
+use benches::{Memory, Process, Table, WAIT_MAX, pause, percentile, wall};
 
 /// Number of members.
 const MEMBERS: usize = 100;
@@ -130,7 +130,7 @@ impl Setup {
             .spawn()?;
         let daemon = Process(child);
         while UnixStream::connect(&self.socket).is_err() {
-            if wall().saturating_sub(begin) > PATIENCE {
+            if wall().saturating_sub(begin) > WAIT_MAX {
                 return Err("the daemon does not respond".into());
             }
             thread::yield_now();
@@ -144,7 +144,7 @@ impl Setup {
         let begin = wall();
         let bound = format!(":{:04X} 00000000:0000 ", self.port);
         while !fs::read_to_string("/proc/net/udp")?.contains(&bound) {
-            if wall().saturating_sub(begin) > PATIENCE {
+            if wall().saturating_sub(begin) > WAIT_MAX {
                 return Err("the strategy gossip does not open its port".into());
             }
             pause(Duration::from_millis(1));

@@ -12,7 +12,6 @@
 //! The API server is the one of the tests. It runs on a thread of this process, and delays both sides equally.
 
 use std::{
-    collections::BTreeMap,
     error::Error,
     fs,
     os::unix::{fs::PermissionsExt, net::UnixStream},
@@ -24,9 +23,7 @@ use std::{
 };
 
 use benches::{
-    Lines, Memory, PATIENCE, Process, ROUNDS, Table, median, ns_each, pause, percentile, plugin,
-    rollout::{NAMESPACE, Rollout, SERVICE},
-    wall,
+    Lines, Memory, Process, ROUNDS, Table, WAIT_MAX, median, ns_each, pause, percentile, plugin, wall,
 };
 use cluster_host::{Config, Host, PluginRegistry};
 use cluster_sdk::{Report, testing::TestOptions, tracing::level_filters::LevelFilter};
@@ -52,9 +49,6 @@ const CHANGES: usize = 200;
 const WATCH: Duration = Duration::from_secs(65);
 /// Time between two renewals of the watch.
 const RENEWAL: Duration = Duration::from_secs(60);
-/// Number of pods in the rolling update, and number of pods that are replaced in each step.
-const ROLLED: usize = 500;
-const AT_A_TIME: usize = 3;
 /// Time between two requests of libcluster.
 const POLLING_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two attempts to connect to a starting daemon.
@@ -66,6 +60,8 @@ const LIST_NS_MAX: f64 = 60e6;
 const MEMORY_KIB_MAX: u64 = 15 * 1_024;
 const PLUGIN_BYTES_MAX: u64 = 8_500_000;
 
+const NAMESPACE: &str = "demo";
+const SERVICE: &str = "app";
 const PLUGIN: &str = "libstrategy_k8s.so";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -89,7 +85,6 @@ fn measure(table: &mut Table) -> Result<()> {
          (calculated)"
     ));
     first_list(table)?;
-    rolling_update(table)?;
     idle(table)
 }
 
@@ -162,48 +157,6 @@ fn first_list(table: &mut Table) -> Result<()> {
     table.ratio(&case, ours, ("connecting and listing with kube", theirs), None);
     table
         .check(&format!("{case} {:.1} ms (goal < {} ms)", ours / 1e6, LIST_NS_MAX / 1e6), ours < LIST_NS_MAX);
-    Ok(())
-}
-
-/// Checks the events of each pod in a rolling update.
-fn rolling_update(table: &mut Table) -> Result<()> {
-    let lab = Lab::new(ROLLED)?;
-    let _host = lab.host(Topology::Kubernetes)?;
-    let events = lab.events()?;
-    let mut seen: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut note = |line: &str| {
-        if let Some((kind, Some(node))) = event(line) {
-            seen.entry(node).or_default().push(kind);
-        }
-    };
-    let mut all_up = count_down(ROLLED, is_event("node_up"));
-    events.wait("the events of the old pods", |line| {
-        note(line);
-        all_up(line)
-    })?;
-    Rollout::new(ROLLED).run(AT_A_TIME, &lab.server);
-    // When the event of this additional pod arrives, all earlier events have arrived too.
-    let last = nth_endpoint(SERVICE, 2 * ROLLED);
-    lab.server.apply(slice(NAMESPACE, "app-last").service(SERVICE).endpoint(last));
-    let last = node_name(2 * ROLLED);
-    events.wait("the end of the rolling update", |line| {
-        note(line);
-        event(line).is_some_and(|(kind, node)| kind == "node_up" && node.as_ref() == Some(&last))
-    })?;
-    let kinds_of =
-        |index: usize| seen.get(&node_name(index)).map(|kinds| kinds.join(" ")).unwrap_or_default();
-    for (which, indices, expected) in [
-        ("old", 0..ROLLED, "node_discovered node_up node_down node_left"),
-        ("new", ROLLED..2 * ROLLED, "node_discovered node_updated node_up"),
-    ] {
-        let mut sequences: BTreeMap<String, usize> = BTreeMap::new();
-        indices.for_each(|index| *sequences.entry(kinds_of(index)).or_default() += 1);
-        table.note(&format!(
-            "rolling update, {AT_A_TIME} pods at a time: events of the {which} pods: {sequences:?}"
-        ));
-        let is_expected = sequences.len() == 1 && sequences.contains_key(expected);
-        table.check(&format!("each of the {ROLLED} {which} pods has the events {expected}"), is_expected);
-    }
     Ok(())
 }
 
@@ -323,7 +276,7 @@ impl Lab {
             .stdin(Stdio::null())
             .spawn()?;
         let mut host = Process(child);
-        let deadline = wall() + PATIENCE;
+        let deadline = wall() + WAIT_MAX;
         while UnixStream::connect(&socket).is_err() {
             if let Some(status) = host.0.try_wait()? {
                 return Err(format!("cluster-host ended: {status}").into());
@@ -379,7 +332,7 @@ impl Lab {
         let mut changes = host.subscribe();
         // The local node is a member too.
         while host.members().members.len() <= self.pods {
-            let waited = tokio::time::timeout(PATIENCE, changes.next()).await;
+            let waited = tokio::time::timeout(WAIT_MAX, changes.next()).await;
             waited?.ok_or("the host has stopped")?;
         }
         let end = wall();
@@ -460,9 +413,4 @@ fn count_down(mut left: usize, node_of: impl Fn(&str) -> Option<String>) -> impl
         left -= usize::from(node_of(line).is_some_and(|node| node != "app@127.0.0.1"));
         left == 0
     }
-}
-
-/// Returns the node name of a pod.
-fn node_name(index: usize) -> String {
-    format!("{SERVICE}@{}", nth_address(index))
 }

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use benches::{Memory, PATIENCE, Table, pause, percentile, wall};
+use benches::{Memory, Table, WAIT_MAX, pause, percentile, wall};
 use cluster_host::{Config, Host, PluginRegistry};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.
 use plugin_faulty as _;
@@ -94,7 +94,7 @@ impl Running {
     /// Runs the host until a condition holds.
     fn wait(&self, what: &str, condition: impl Fn(&Self) -> bool) -> Result<(), Box<dyn Error>> {
         let mut changes = self.host.subscribe();
-        let deadline = wall() + PATIENCE;
+        let deadline = wall() + WAIT_MAX;
         while !condition(self) {
             if wall() > deadline {
                 return Err(format!("waiting for {what}: {:?}", self.host.handle().topologies()).into());

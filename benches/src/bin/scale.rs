@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use benches::{PATIENCE, Process, Table, pause, wall};
+use benches::{Process, Table, WAIT_MAX, pause, wall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 use test_apiserver::{ApiServer, Served, ServiceAccount, objects::slices_of};
@@ -105,7 +105,7 @@ fn start(topology: &str, members: usize) -> Result<Daemon> {
     let mut run = Command::new(&program);
     run.args(["run", "--listen", &api, "--log-level", "error", "--config"]).arg(config);
     let process = Process(run.arg("--plugins").arg(benches::plugin("")).stdin(Stdio::null()).spawn()?);
-    while !socket.exists() && wall() < begin + PATIENCE {
+    while !socket.exists() && wall() < begin + WAIT_MAX {
         pause(Duration::from_millis(1));
     }
     let waited =

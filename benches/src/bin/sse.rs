@@ -21,7 +21,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use benches::{Memory, PATIENCE, ROUNDS, Table, median, ns_each, percentile, wall};
+use benches::{Memory, ROUNDS, Table, WAIT_MAX, median, ns_each, percentile, wall};
 use cluster_core::{
     ConnectionState, Epoch, Event, EventKind, EventLog, Explanation, LogOptions, Member, MemberState,
     MemberTopology, NodeName, Snapshot,
@@ -235,7 +235,7 @@ impl Host {
 
     fn publish(&self, reason_bytes: usize) -> Result<Duration, Box<dyn Error>> {
         self.publish.send(reason_bytes)?;
-        Ok(self.begun.recv_timeout(PATIENCE)?)
+        Ok(self.begun.recv_timeout(WAIT_MAX)?)
     }
 
     fn connect(&self) -> io::Result<Socket> {
@@ -318,7 +318,7 @@ impl Writer {
 
     fn write(&self) -> Result<Duration, Box<dyn Error>> {
         self.write.send(())?;
-        Ok(self.begun.recv_timeout(PATIENCE)?)
+        Ok(self.begun.recv_timeout(WAIT_MAX)?)
     }
 }
 

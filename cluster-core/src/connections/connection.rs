@@ -359,10 +359,10 @@ impl Connection {
             State::Connecting if must_end => self.abort(now),
             State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
             State::Up if must_end => {
-                (self.state, self.failures) = (State::Disconnecting { due: now.instant }, 0)
+                (self.state, self.failures) = (State::Disconnecting { due: now.instant }, 0);
             }
             State::Disconnecting { .. } if !must_end && !is_ending => {
-                (self.state, self.failures) = (State::Up, 0)
+                (self.state, self.failures) = (State::Up, 0);
             }
             // A connection in an unknown state is ended only after the connector has confirmed that it exists.
             _ => {}

@@ -170,7 +170,7 @@ impl Membership {
         } else if failure.is_some() {
             (not_up(old.is_some_and(|old| old.state != MemberState::Discovered)), failure)
         } else if descriptions.iter().any(|node| node.is_leaving()) {
-            (MemberState::Leaving, Some("its source reports that it is leaving".into()))
+            (MemberState::Leaving, Some("it is draining or terminating".into()))
         } else if is_up {
             (MemberState::Up, None)
         } else {

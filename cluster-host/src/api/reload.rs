@@ -13,6 +13,7 @@ pub(super) fn reload_result(dry_run: bool, reloaded: &Reloaded) -> Reload {
         dry_run,
         topologies: topologies.collect(),
         hooks: hooks.collect(),
+        tables: changes.tables.iter().map(|table| (*table).to_owned()).collect(),
         plugin_files: plugin_files.clone(),
         warnings: warnings.clone(),
         previews: previews.clone(),

@@ -207,7 +207,9 @@ async fn update_node(
     let body = body.ok_or_else(|| {
         bad_request(format!("the body is incomplete, or has more than {BODY_BYTES_MAX} bytes"))
     })?;
-    let update = serde_json::from_slice(&body).map_err(|error| {
+    // Serde would also read the fields from an array.
+    let object = serde_json::from_slice::<serde_json::Map<_, _>>(&body);
+    let update = object.and_then(|object| serde_json::from_value(object.into())).map_err(|error| {
         bad_request(format!("the body is not valid: {error}"))
             .with_help(r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#)
     })?;

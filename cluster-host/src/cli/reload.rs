@@ -60,6 +60,10 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
             writeln!(out, "{:<11}hook {name}", if reload.dry_run { would(word) } else { word })?;
         }
     }
+    for table in &reload.tables {
+        is_empty = false;
+        writeln!(out, "{:<11}[{}]", if reload.dry_run { "change" } else { "changed" }, plain(table))?;
+    }
     let unchanged = reload.topologies.get("unchanged").map_or(0, Vec::len);
     let noun = if unchanged == 1 { "topology" } else { "topologies" };
     match (is_empty, reload.dry_run) {

@@ -16,7 +16,7 @@ use crate::{
     hooks::HookChanges,
 };
 
-/// Differences between two configurations: names of topologies and hooks.
+/// Differences between two configurations: names of topologies, hooks and tables.
 ///
 /// # Examples
 ///
@@ -48,6 +48,8 @@ pub struct ConfigDiff {
     pub unchanged: Vec<TopologyName>,
     /// Changes of the hooks.
     pub hooks: HookChanges,
+    /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
+    pub tables: Vec<&'static str>,
 }
 
 /// Label of the unchanged topologies.
@@ -65,6 +67,14 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("api", |one, other| one.api != other.api),
     ("reload", |one, other| one.reload != other.reload),
     ("state", |one, other| one.state != other.state),
+];
+
+/// The tables without topologies or hooks that a reload can change, and whether two configurations differ there.
+const TABLES: &[(&str, Differs)] = &[
+    ("node", |one, other| one.node != other.node),
+    ("failure_detector", |one, other| one.failure_detector != other.failure_detector),
+    ("plugins", |one, other| one.plugins != other.plugins),
+    ("ready", |one, other| one.ready != other.ready),
 ];
 
 type Differs = fn(&Config, &Config) -> bool;
@@ -124,11 +134,12 @@ impl ConfigDiff {
     pub fn is_empty(&self) -> bool {
         self.lists().iter().all(|(label, names)| *label == UNCHANGED || names.is_empty())
             && self.hooks.is_empty()
+            && self.tables.is_empty()
     }
 
     /// Returns all topologies, by the label of their change.
     pub(crate) fn lists(&self) -> [(&'static str, &[TopologyName]); 6] {
-        let Self { added, changed, restarted, adjusted, removed, unchanged, hooks: _ } = self;
+        let Self { added, changed, restarted, adjusted, removed, unchanged, hooks: _, tables: _ } = self;
         [
             ("added", added),
             ("changed", changed),
@@ -172,11 +183,16 @@ impl ActiveState {
         let is_removed = |name: &&TopologyName| !desired.topologies.contains_key(*name);
         diff.removed = self.config.topologies.keys().filter(is_removed).cloned().collect();
         diff.hooks = HookChanges::between(&self.config.on_event, &desired.config.on_event);
+        let differing = TABLES.iter().filter(|(_, differs)| differs(&self.config, &desired.config));
+        diff.tables = differing.map(|(table, _)| *table).collect();
         diff
     }
 
     /// Whether a reload can apply a configuration. Otherwise returns the keys that need a restart of the daemon.
     pub(super) fn can_become(&self, config: &Config) -> Result<(), RestartRequired> {
+        if self.config.failure_detector.is_some() != config.failure_detector.is_some() {
+            return Err(vec!["the presence of [failure_detector]"]);
+        }
         let differing = RESTART_KEYS.iter().filter(|(_, differs)| differs(&self.config, config));
         let keys: RestartRequired = differing.map(|(key, _)| *key).collect();
         if keys.is_empty() { Ok(()) } else { Err(keys) }

@@ -322,6 +322,10 @@ impl fmt::Display for Reloaded {
             write!(f, "{}hooks {label}: {}", if is_first { "" } else { "; " }, names.join(", "))?;
             is_first = false;
         }
+        for table in &self.changes.tables {
+            write!(f, "{}changed [{table}]", if is_first { "" } else { "; " })?;
+            is_first = false;
+        }
         match (is_first, self.changes.unchanged.len()) {
             (true, _) => f.write_str("no changes"),
             (false, 0) => Ok(()),

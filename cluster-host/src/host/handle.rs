@@ -45,7 +45,7 @@ const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// assert_eq!(handle.ready()?.to_string(), "ready: 1 member is up");
 ///
 /// let changes = handle.apply(config(json!({ "zone": "eu-1" }))?, &mut PluginRegistry::new()).await?;
-/// assert!(changes.is_empty(), "no topology changed");
+/// assert_eq!(changes.tables, ["node"]);
 /// let has_zone = |snapshot: &cluster_core::Snapshot| {
 ///     snapshot.up().any(|member| member.attributes.get("zone") == Some("eu-1"))
 /// };

@@ -1,9 +1,6 @@
 //! URLs with the scheme `http` or `https`, without a password, whose query stays secret.
 
-use std::{borrow::Cow, fmt, str::FromStr};
-
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde::{Deserialize, Deserializer, de};
+use std::{fmt, str::FromStr};
 
 /// Maximum number of characters of an invalid URL in its error.
 const SHOWN_CHARS_MAX: usize = 120;
@@ -202,23 +199,7 @@ impl fmt::Debug for Url {
     }
 }
 
-impl<'de> Deserialize<'de> for Url {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Cow::<'_, str>::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Url {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Url".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "pattern": "^https?://", "examples": ["http://127.0.0.1:8500/v1/nodes"] })
-    }
-}
+crate::string_option!(Url, "pattern": "^https?://", "examples": ["http://127.0.0.1:8500/v1/nodes"]);
 
 /// Returns the scheme and the host of an invalid URL. With an `@`, anything could be part of a password.
 fn shown(text: &str) -> String {

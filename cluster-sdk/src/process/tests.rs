@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 
 const ENVIRONMENT: Environment<'_> = Environment { env: &BTreeMap::new(), pass_env: &[] };
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
@@ -142,7 +142,7 @@ fn dropping_the_future_kills_all_processes_and_leaves_no_zombie() {
     let file = directory.path().join("pids");
     let text = format!("sleep 1000 & echo $! > {0}; echo $$ >> {0}; echo done >> {0}; wait", file.display());
     block_on(async {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_MAX;
         let mut running = Box::pin(script(&text).run());
         while fs::read_to_string(&file).map_or(0, |text| text.lines().count()) < 3 {
             assert!(Instant::now() < deadline, "the command did not start");
@@ -166,7 +166,7 @@ fn is_alive(pid: i32) -> bool {
 }
 
 fn wait_until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     while !condition() {
         assert!(Instant::now() < deadline);
         thread::yield_now();

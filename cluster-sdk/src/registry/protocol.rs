@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  inputs   handle_connected  handle_list  handle_announced  handle_withdrawn  handle_failure   results of the steps
-//!           handle_local  handle_change                                                        news
+//!           handle_local  handle_change                                                        notifications
 //!  outputs  poll_operation    next operation of the store
 //!           poll_report  next report for the daemon
 //!  time     poll_timeout when to call both again

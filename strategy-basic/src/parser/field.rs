@@ -12,7 +12,7 @@ use cluster_sdk::{
 const ITEM: &str = "value";
 
 /// JSON pointer (RFC 6901): `""` is the complete document, `/data/0` the first item of `data`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pointer(String);
 
 /// Error of a string that is not a JSON pointer.
@@ -22,7 +22,7 @@ pub struct PointerError(String);
 
 /// Field of an item: `Address`, `Node.Address`, or the JSON pointer `/Node/Address`. Of several fields, as in
 /// `Service.Address|Node.Address`, the first one that is not empty is used.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Field(String);
 
 /// Error of an empty field name.
@@ -148,33 +148,5 @@ pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
     }
 }
 
-macro_rules! string_option {
-    ($type:ident, $schema:expr) => {
-        impl fmt::Debug for $type {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Debug::fmt(&self.0, f)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $type {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-            }
-        }
-
-        impl JsonSchema for $type {
-            fn inline_schema() -> bool {
-                true
-            }
-            fn schema_name() -> Cow<'static, str> {
-                stringify!($type).into()
-            }
-            fn json_schema(_: &mut SchemaGenerator) -> Schema {
-                $schema
-            }
-        }
-    };
-}
-
-string_option!(Pointer, json_schema!({ "type": "string", "pattern": "^(/.*)?$", "examples": ["/nodes"] }));
-string_option!(Field, json_schema!({ "type": "string", "minLength": 1 }));
+cluster_sdk::string_option!(Pointer, "pattern": "^(/.*)?$", "examples": ["/nodes"]);
+cluster_sdk::string_option!(Field, "minLength": 1);

@@ -1,11 +1,6 @@
 //! Entries of the option `unicast`.
 
-use std::{borrow::Cow, fmt, net::IpAddr, num::NonZeroU16, str::FromStr};
-
-use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
-};
+use std::{fmt, net::IpAddr, num::NonZeroU16, str::FromStr};
 
 /// Entry of `unicast`: a host, and its port if it differs from that of the topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,23 +48,7 @@ impl fmt::Display for Target {
     }
 }
 
-impl<'de> Deserialize<'de> for Target {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-impl JsonSchema for Target {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Target".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "description": "an IPv4 address or a DNS name, with or without a port" })
-    }
-}
+cluster_sdk::string_option!(Target, "description": "an IPv4 address or a DNS name, with or without a port");
 
 #[cfg(test)]
 mod tests {

@@ -254,11 +254,9 @@ impl fmt::Display for Op {
             Self::Down(id, number, nodes) => {
                 write!(f, "{} down {nodes}{}", connector(*id), generation(number))
             }
-            Self::List(id, number, nodes) => {
-                write!(f, "{} lists [{nodes}]{}", connector(*id), generation(number))
-            }
-            Self::Connections(id, number, nodes) => {
-                write!(f, "{} reports [{nodes}]{}", connector(*id), generation(number))
+            Self::List(id, number, nodes) | Self::Connections(id, number, nodes) => {
+                let verb = if matches!(self, Self::List(..)) { "lists" } else { "reports" };
+                write!(f, "{} {verb} [{nodes}]{}", connector(*id), generation(number))
             }
             Self::NoList(id, result) => write!(f, "{} gives no list, {}", connector(*id), outcome(result)),
             Self::Answer(id, node, result) => {

@@ -459,3 +459,15 @@ async fn page_is_served_under_the_same_access_rules() {
     }
     server.stop().await;
 }
+
+#[tokio::test]
+async fn an_update_of_the_node_must_be_an_object() {
+    let server = Server::start(fake(), Limits::default());
+    for (body, is_valid) in
+        [(r#"{"draining": true}"#, true), ("[true]", false), ("[]", false), ("null", false)]
+    {
+        let head = format!("PATCH /v1/node HTTP/1.0\r\ncontent-length: {}", body.len());
+        let answer = read_all(connected(&server, &format!("{head}\r\n\r\n{body}")).await).await;
+        assert_eq!(!answer.contains("the body is not valid"), is_valid, "{body}: {answer}");
+    }
+}
