@@ -2,29 +2,18 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use super::{Membership, observations::Observed};
+use super::{Membership, cause::Cause, observed::Observed};
 use crate::{
     connections::{Connection, Reachability},
     discovery::{Absence, ReportedNode, Topology},
     event::{Event, EventKind},
     member::{ConnectionState, Member, MemberState, MemberTopology},
-    name::{NodeName, TopologyName},
+    name::NodeName,
     node::Node,
     observation::Liveness,
     reason::Reason,
     time::Now,
 };
-
-/// Cause of a change, for the events.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Cause {
-    pub(super) topology: Option<TopologyName>,
-    pub(super) reason: Option<Reason>,
-    /// Whether an attempt to connect has failed.
-    pub(super) has_failed: bool,
-    /// Whether the node has started again.
-    pub(super) has_restarted: bool,
-}
 
 /// Context of an event: the node, and why and when it changed.
 #[derive(Debug, Clone, Copy)]
@@ -32,12 +21,6 @@ struct Change<'a> {
     node: &'a NodeName,
     cause: &'a Cause,
     now: Now,
-}
-
-impl Cause {
-    pub(super) fn new(topology: &TopologyName, reason: &str) -> Self {
-        Self { topology: Some(topology.clone()), reason: Some(reason.into()), ..Self::default() }
-    }
 }
 
 impl Membership {

@@ -12,9 +12,11 @@
 //! Members are derived from the reports of the strategies and from the connections. Events are derived from changes of
 //! members. So they always agree.
 
+mod cause;
 mod explain;
 mod members;
 mod observations;
+mod observed;
 mod restore;
 mod status;
 
@@ -29,7 +31,7 @@ use std::{
 
 use imbl::OrdMap;
 
-use self::{members::Cause, observations::Observed};
+use self::{cause::Cause, observed::Observed};
 pub use crate::{
     connections::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,

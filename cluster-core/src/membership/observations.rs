@@ -1,44 +1,16 @@
-//! Results of the failure detector, and how they combine with the reports of the strategies.
+//! How the results of the failure detector combine with the reports of the strategies.
 
 use std::sync::Arc;
 
-use super::{Membership, members::Cause, restore};
+use super::{Membership, cause::Cause, observed::Observed, restore};
 use crate::{
     connections::Recovery,
-    discovery::ReportedNode,
     member::Member,
     name::NodeName,
     node::Node,
     observation::{Liveness, Observation},
     time::Now,
 };
-
-/// Everything that the failure detector has reported about a member.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Observed {
-    /// `None` until the first result since the start of the daemon.
-    pub(super) liveness: Option<Liveness>,
-    /// Last description of the member by its own daemon.
-    pub(super) node: Option<Node>,
-}
-
-impl Observed {
-    pub(super) fn is_alive(&self) -> bool {
-        self.liveness == Some(Liveness::Alive)
-    }
-
-    /// Whether the member answers, and its node is ready for connections.
-    pub(super) fn is_available(&self) -> bool {
-        self.is_alive() && self.node.as_ref().is_some_and(Node::is_available)
-    }
-
-    /// Returns the current form of a report. If the node wrote the report itself, the failure detector has the same
-    /// description, and repairs lost changes sooner.
-    pub(super) fn current<'a>(&'a self, reported: &'a ReportedNode) -> &'a Node {
-        let is_same = |node: &&Node| self.is_alive() && node.incarnation() == reported.node.incarnation();
-        self.node.as_ref().filter(is_same).unwrap_or(&reported.node)
-    }
-}
 
 impl Membership {
     /// Handles a result of the failure detector. A result about a node that is not a member is ignored.

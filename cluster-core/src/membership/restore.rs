@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Membership, members::Cause};
+use super::{Membership, cause::Cause};
 use crate::{
     connections::Recovery,
     member::{ConnectionState, Member, MemberState, MemberTopology},
