@@ -72,14 +72,15 @@ lint: ## Check the format, the wording, Clippy, the documentation and the licenc
 
 .PHONY: test-long
 test-long: setup-test-all ## Run tests that take long, or need servers, a browser or other unusual tools
-	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable
+	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable test-rebar3
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
 test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, OTP 29 and Gleam. Needs micromamba
 	scripts/setup-tests.sh real
+	scripts/setup-tests.sh workflows
 	$(CARGO) fetch --locked
-	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real
+	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real workflows
 
 .PHONY: test-all
 test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real, sim, and the tests of the Debian package
@@ -149,13 +150,23 @@ debug:
 define mix-test
 	cd "$(1)"; \
 	mix format --check-formatted; \
-	"$(CURDIR)/scripts/isolated.sh" mix test
+	GUIDE_SOURCE="$(CURDIR)" "$(CURDIR)/scripts/isolated.sh" mix test
 endef
 
 .PHONY: test-elixir
 test-elixir: debug ## Test the package for Elixir and Erlang
 	scripts/elixir-package.sh "$(TARGET)/elixir" "$(TARGET)/debug/cluster-host-bundle"
 	$(call mix-test,$(TARGET)/elixir)
+
+.PHONY: test-otp
+test-otp: debug ## Test the package with any OTP and Elixir on the PATH. Options: MIX_TEST_OPTIONS
+	scripts/elixir-package.sh "$(TARGET)/elixir" "$(TARGET)/debug/cluster-host-bundle"
+	cd "$(TARGET)/elixir"; GUIDE_SOURCE="$(CURDIR)" "$(CURDIR)/scripts/isolated.sh" mix test $(MIX_TEST_OPTIONS)
+
+# A step of `make test-long`.
+.PHONY: test-rebar3
+test-rebar3:
+	$(MAKE) test-otp MIX_TEST_OPTIONS="--only rebar3"
 
 # A step of `make test-real`. Each version of Elixir formats code in its own way, so the format is not checked here.
 .PHONY: test-elixir-real
@@ -191,6 +202,26 @@ doc: ## Build the Rust documentation
 .PHONY: publishable
 publishable: ## Check that all crates can be published
 	$(CARGO) publish --workspace --dry-run --no-verify --allow-dirty
+
+.PHONY: oldest-rust
+oldest-rust: RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+oldest-rust: ## Check the code with the compiler of `rust-version`. Needs rustup
+	rustup toolchain install $(RUST) --profile minimal --no-self-update
+	rustup run $(RUST) cargo check --locked --workspace --all-targets
+
+.PHONY: workflows
+workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micromamba
+	scripts/setup-tests.sh workflows
+	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint
+
+.PHONY: release-check
+release-check: ## Check the versions, the address and the changelog. Options: TAG, REPOSITORY
+	scripts/release-check.sh "$(TAG)" "$(REPOSITORY)"
+
+.PHONY: hex
+hex: ## Build the package for Hex in dist/hex/, which downloads the archives of dist/SHA256SUMS. Needs Hex
+	scripts/elixir-package.sh dist/hex --checksums dist/SHA256SUMS
+	cd dist/hex; mix hex.build
 
 .PHONY: setup-deny
 setup-deny:

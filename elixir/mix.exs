@@ -1,3 +1,19 @@
+defmodule Mix.Tasks.Compile.ClusterHost do
+  @moduledoc false
+  use Mix.Task.Compiler
+
+  # rebar3 runs the same script.
+  @impl true
+  def run(_arguments) do
+    escript = System.find_executable(Path.join(:code.root_dir(), "bin/escript"))
+
+    case System.cmd(escript, ["install.escript", Mix.Project.app_path()]) do
+      {_, 0} -> {:noop, []}
+      {output, _} -> Mix.raise(output <> "cannot install the program cluster-host; see the message above")
+    end
+  end
+end
+
 defmodule ClusterHost.MixProject do
   use Mix.Project
 
@@ -10,14 +26,25 @@ defmodule ClusterHost.MixProject do
       app: :cluster_host,
       version: to_string(@properties[:vsn]),
       description: to_string(@properties[:description]),
-      elixir: "~> 1.13",
-      package: [
-        files: ~w(lib priv src mix.exs rebar.config gleam.toml README.md LICENSE),
-        licenses: ["MIT"],
-        links: %{}
-      ]
-    ]
+      elixir: "~> 1.13"
+    ] ++ hex(:file.consult("downloads.config"))
   end
 
   def application, do: Keyword.take(@properties, [:mod, :registered, :env])
+
+  # Only the package for Hex has this file. The package of `make elixir` contains its program.
+  defp hex({:error, :enoent}), do: []
+
+  defp hex({:ok, [%{repository: repository}]}) do
+    [
+      compilers: [:cluster_host | Mix.compilers()],
+      package: [
+        files: ~w(lib src downloads.config install.escript mix.exs rebar.config README.md LICENSE),
+        # With "gleam" in this list, Gleam would compile the package without running `install.escript`.
+        build_tools: ["mix", "rebar3"],
+        licenses: ["MIT"],
+        links: %{"Source" => to_string(repository)}
+      ]
+    ]
+  end
 end

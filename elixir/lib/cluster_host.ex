@@ -20,7 +20,7 @@ defmodule ClusterHost do
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options. |
   | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
-  | `plugin_directory` | Default: none; without a program in this package, `/usr/lib/cluster-host/plugins`. |
+  | `plugin_directory` | Directory of plugin files, which the static program for Linux cannot load. Default: none; without a program in this package, `/usr/lib/cluster-host/plugins`. |
 
   Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
   """
@@ -45,16 +45,24 @@ defmodule ClusterHost do
   Starts the cluster. Returns when each topology has its first answer, and each node in it was connected or could not be reached.
 
   A wrong configuration is an `ArgumentError`, also on a node without a name. If `cluster-host` cannot run on this system, the start
-  succeeds, the log has the reason, and the node stays alone.
+  of a node with a name is a `RuntimeError`, and a node without a name starts.
   """
   @spec start_link(keyword() | list() | map()) :: Supervisor.on_start()
   def start_link(options) do
-    # Supervisors and Mix print the message of an exception with a stack trace as plain text.
-    with {:error, {:invalid_configuration, text}} <- :cluster_host.start_link(options) do
-      error = ArgumentError.exception("the configuration of ClusterHost is invalid:\n" <> text)
-      {:error, {error, [{__MODULE__, :start_link, 1, []}]}}
+    case :cluster_host.start_link(options) do
+      {:error, {:invalid_configuration, text}} ->
+        failure(ArgumentError.exception("the configuration of ClusterHost is invalid:\n" <> text))
+
+      {:error, {:no_program, text}} ->
+        failure(RuntimeError.exception(text))
+
+      result ->
+        result
     end
   end
+
+  # Supervisors and Mix print the message of an exception with a stack trace as plain text.
+  defp failure(exception), do: {:error, {exception, [{__MODULE__, :start_link, 1, []}]}}
 
   @doc "Returns all members, including this node."
   @spec members(instance()) :: [member()]

@@ -75,7 +75,7 @@
 child_spec(Options) ->
     #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}, type => supervisor}.
 
--spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration, binary()} | term()}.
+-spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
 start_link(Options) ->
     cluster_host_instance:start_link(Options).
 

@@ -10,7 +10,7 @@
 -define(CHECK_MS_MAX, 30000).
 
 %% Checks the options, and returns after the first connection attempts.
--spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration, binary()} | term()}.
+-spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
 start_link(Argument) ->
     try checked_options(cluster_host_secret:reveal(Argument)) of
         Options ->
@@ -21,7 +21,8 @@ start_link(Argument) ->
                 Name -> supervisor:start_link(Name, ?MODULE, Hidden)
             end
     catch
-        throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}}
+        throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}};
+        throw:{no_program, Text} -> {error, {no_program, unicode:characters_to_binary(Text)}}
     end.
 
 %% Returns the server of an instance.
@@ -79,7 +80,7 @@ checked_options(Argument) ->
     [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
     Options.
 
-%% Returns the errors that cluster-host finds. If it cannot run on this system, there are none, and the server logs the reason.
+%% Returns the errors that cluster-host finds.
 check(Options) ->
     Line = [cluster_host_json:encode((cluster_host_config:start_message(Options))#{check => true, incarnation => 0}), $\n],
     {Program, Plugins} = cluster_host_config:program(Options),
@@ -88,28 +89,41 @@ check(Options) ->
         try open_port({spawn_executable, Program}, [{args, ["run", "--stdio", "--plugins", Plugins]}, binary, exit_status]) of
             Port ->
                 Port ! {self(), {command, Line}},
-                exit({output, output(Port, [])})
+                exit(output(Port, []))
         catch
-            error:_ -> ok
+            error:Reason -> exit({failed, file:format_error(Reason)})
         end
     end),
     receive
-        {'DOWN', Monitor, _, _, {output, Lines}} -> lists:flatmap(fun errors/1, Lines);
-        {'DOWN', Monitor, _, _, _} -> []
+        {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun errors/1, Lines);
+        {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
+            Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- lists:map(fun message/1, Lines)],
+            no_program(Program, ["it ended with status ", integer_to_list(Status) | Logged]);
+        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Program, Reason);
+        %% The program ended before it had read its input.
+        {'DOWN', Monitor, _, _, _} -> no_program(Program, "it ended immediately")
     after ?CHECK_MS_MAX ->
         exit(Pid, kill),
         demonitor(Monitor, [flush]),
         []
     end.
 
+%% A node with a name would stay alone unnoticed. A node without a name needs no program.
+no_program(Program, Reason) ->
+    Format =
+        "cannot run ~ts on ~s: ~ts; the package has programs for Linux and macOS on x86_64 and aarch64: "
+        "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`",
+    is_alive() andalso throw({no_program, io_lib:format(Format, [Program, erlang:system_info(system_architecture), Reason])}),
+    [].
+
 output(Port, Output) ->
     receive
         {Port, {data, Data}} -> output(Port, [Output | Data]);
-        {Port, {exit_status, _}} -> binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])
+        {Port, {exit_status, Status}} -> {ended, Status, binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])}
     end.
 
 errors(Line) ->
-    try cluster_host_json:decode(Line) of
+    case message(Line) of
         #{<<"type">> := <<"checked">>, <<"errors">> := Errors} ->
             Errors;
         #{<<"level">> := <<"warn">>, <<"text">> := Text} ->
@@ -118,6 +132,7 @@ errors(Line) ->
             [];
         _ ->
             []
-    catch
-        error:_ -> []
     end.
+
+message(Line) ->
+    try cluster_host_json:decode(Line) catch error:_ -> #{} end.

@@ -76,15 +76,17 @@ defmodule ClusterHostTest do
     end)
   end
 
-  test "the application runs without the program, and the log has the reason", %{options: options} do
+  test "the application survives the loss of the program, and the log has the reason", %{options: options} do
     program = Path.join(System.tmp_dir!(), "cluster-host-#{System.pid()}")
+    install = fn -> File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), program) end
+    install.()
     a = start_clustered("a", [program: program] ++ options)
+    File.rm!(program)
+    kill([daemon(a)])
     wait_until(fn -> File.read!(a.log) =~ "#{program}: no such file or directory" end)
-    assert call(a, ClusterHost, :members, []) == []
     assert call(a, ClusterHost, :explain, [a.name]) =~ "does not run"
 
-    # It is installed later.
-    File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), program)
+    install.()
     on_exit(fn -> File.rm(program) end)
     wait_for_cluster([a, start_clustered("b", options)])
   end

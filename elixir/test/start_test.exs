@@ -65,7 +65,27 @@ defmodule StartTest do
     a = start_clustered("a", topologies: topologies, start_timeout: @never)
     assert others(a) == [:"stopped@127.0.0.1"]
     start_clustered("b", topologies: [], start_timeout: @never)
-    start_clustered("c", topologies: topologies, start_timeout: @never, program: "/missing")
+  end
+
+  test "without a program that runs, only a node without a name starts" do
+    foreign = Path.join(System.tmp_dir!(), "foreign")
+    # The first bytes of a program for macOS.
+    File.write!(foreign, <<0xCF, 0xFA, 0xED, 0xFE, 0x0C, 0, 0, 1>>)
+    failing = Path.join(System.tmp_dir!(), "failing")
+    File.write!(failing, ~s(#!/bin/sh\nread -r line\necho '{"level":"error","text":"no memory"}'\nexit 2))
+    Enum.each([foreign, failing], &File.chmod!(&1, 0o755))
+    named = start("a")
+
+    for {program, reason} <- [
+          {"/missing", "no such file or directory"},
+          {foreign, "it ended"},
+          {failing, "it ended with status 2: no memory"}
+        ] do
+      options = [topologies: [shop: [strategy: "local_epmd"]], program: program]
+      assert {:error, {%RuntimeError{message: message}, _}} = call(named, ClusterHost, :start_link, [options])
+      assert message =~ ~r/^cannot run #{program} on .*linux.*: #{reason}.*CLUSTER_HOST_PLATFORM/
+      start_supervised!({ClusterHost, options}, id: program)
+    end
   end
 
   test "the start has a time limit" do

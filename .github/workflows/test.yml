@@ -1,0 +1,68 @@
+name: Test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  # The same sets as in .ci/run. They need the packages of Debian 12, root and namespaces.
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        set: [test, lint, test-long, test-real]
+    runs-on: ubuntu-24.04
+    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/debian
+      - run: make ${{ matrix.set }} STRICT=1
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - run: make test-portable
+      - run: make demo
+
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - run: make oldest-rust
+
+  otp:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          # The other tests start their nodes with the module `peer`, which OTP 24 lacks.
+          - { otp: "24", elixir: "1.13", rebar3: "3.22", options: test/install_test.exs }
+          - { otp: "29", elixir: "1.20", rebar3: "3", options: "" }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - uses: erlef/setup-beam@54075bcc5e249e4758d363f27d099f55d843f124 # v1.24.1
+        with:
+          otp-version: ${{ matrix.otp }}
+          elixir-version: ${{ matrix.elixir }}
+          rebar3-version: ${{ matrix.rebar3 }}
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make test-otp MIX_TEST_OPTIONS="--include rebar3 ${{ matrix.options }}"

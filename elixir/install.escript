@@ -1,0 +1,222 @@
+#!/usr/bin/env escript
+%% Installs the program for this platform in APPLICATION/priv, from where a release copies it. Mix and rebar3 run this script
+%% when they compile the package:
+%%
+%%     escript install.escript APPLICATION
+%%
+%% `downloads.config` has the version, the address and the checksums. A package without that file already contains its program.
+%% `docs/guides/elixir.md` of cluster-host describes the variables.
+-mode(compile).
+
+-define(CONNECT_MS_MAX, 30000).
+%% Enough for 10 MB at 20 kB/s.
+-define(DOWNLOAD_MS_MAX, 600000).
+%% CA certificates of Debian and Alpine, of Fedora, and of macOS. OTP 25 and newer find them without this list.
+-define(CA_FILES, ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"]).
+
+main([Application]) ->
+    %% The error of a download already contains the alert of TLS.
+    logger:set_primary_config(level, error),
+    try
+        case file:consult("downloads.config") of
+            {ok, [Downloads]} -> install(filename:join(Application, "priv"), Downloads);
+            {error, enoent} -> ok
+        end
+    catch
+        throw:{failed, Text} ->
+            io:format(standard_error, "cluster_host: ~ts~n", [Text]),
+            halt(1)
+    end.
+
+install(Priv, #{sha256 := Checksums} = Downloads) ->
+    Platforms = lists:join(", ", lists:sort(maps:keys(Checksums))),
+    Chosen = variable(["CLUSTER_HOST_PLATFORM"], unset),
+    Platform = variable(["CLUSTER_HOST_PLATFORM"], platform()),
+    case variable(["CLUSTER_HOST_PROGRAM"], unset) of
+        Path when Path =/= unset ->
+            replace(Priv, [{"cluster-host", read("CLUSTER_HOST_PROGRAM", Path)}]);
+        unset when is_map_key(Platform, Checksums) ->
+            install_archive(Priv, Platform, Downloads);
+        unset when Chosen =:= "none" ->
+            replace(Priv, []);
+        unset when Chosen =:= unset ->
+            Warning = "warning: cluster_host has no program for ~ts, only for ~ts; a node with a name will not start~n",
+            io:format(standard_error, Warning, [Platform, Platforms]),
+            replace(Priv, []);
+        unset ->
+            fail("CLUSTER_HOST_PLATFORM: there is no program for \"~ts\"; use ~ts or none", [Platform, Platforms])
+    end.
+
+%% The programs for Linux are static, so the C library is no part of the platform.
+platform() ->
+    Processor =
+        case {hd(string:split(erlang:system_info(system_architecture), "-")), os:type()} of
+            {"arm", {unix, darwin}} -> "aarch64";
+            {"arm64", _} -> "aarch64";
+            {"amd64", _} -> "x86_64";
+            {Other, _} -> Other
+        end,
+    case os:type() of
+        {unix, darwin} -> Processor ++ "-macos";
+        {unix, System} -> Processor ++ "-" ++ atom_to_list(System);
+        {win32, _} -> Processor ++ "-windows"
+    end.
+
+install_archive(Priv, Platform, #{version := Version, repository := Repository, sha256 := Checksums}) ->
+    Name = "cluster-host-bundle-" ++ Version ++ "-" ++ Platform,
+    Checksum = list_to_binary(maps:get(Platform, Checksums)),
+    case file:read_file(filename:join(Priv, "archive.sha256")) of
+        {ok, Checksum} ->
+            ok;
+        _ ->
+            Mirror = variable(["CLUSTER_HOST_MIRROR"], Repository ++ "/releases/download/v" ++ Version),
+            Archive = archive(string:trim(Mirror, trailing, "/"), Name ++ ".tar.gz", Checksum),
+            {ok, Entries} = erl_tar:extract({binary, Archive}, [compressed, memory]),
+            Files = [{string:prefix(Path, Name ++ "/"), Content} || {Path, Content} <- Entries],
+            %% The checksum is written last, so that an interrupted installation is repeated.
+            replace(Priv, Files ++ [{"archive.sha256", Checksum}])
+    end.
+
+%% Returns the verified content of an archive.
+archive(Mirror, File, Checksum) ->
+    Cache = cache(File),
+    Cached = [Content || Path <- Cache, {ok, Content} <- [file:read_file(Path)], sha256(Content) =:= Checksum],
+    Source = Mirror ++ "/" ++ File,
+    case {Cached, re:run(Source, "^https?://")} of
+        {[Archive], _} ->
+            Archive;
+        {[], nomatch} ->
+            verified(read("CLUSTER_HOST_MIRROR", Source), Source, Checksum);
+        {[], _} ->
+            Archive = verified(download(Source), Source, Checksum),
+            %% A build also works if the cache is read-only.
+            _ = [write(Path, Archive) || Path <- Cache],
+            Archive
+    end.
+
+%% Returns a list with the path of a file in the cache. The list is empty for a user without a home directory.
+cache(File) ->
+    try
+        [filename:join(filename:basedir(user_cache, "cluster_host"), File)]
+    catch
+        error:_ -> []
+    end.
+
+verified(Archive, Source, Expected) ->
+    case sha256(Archive) of
+        Expected ->
+            Archive;
+        Actual ->
+            Format = "cannot use ~ts: the SHA-256 is ~s instead of ~s; set CLUSTER_HOST_MIRROR to a place with the original file",
+            fail(Format, [without_password(Source), Actual, Expected])
+    end.
+
+sha256(Content) ->
+    start(crypto),
+    string:lowercase(binary:encode_hex(crypto:hash(sha256, Content))).
+
+download(Url) ->
+    lists:foreach(fun start/1, [ssl, inets]),
+    io:format(standard_error, "cluster_host: downloading ~ts~n", [without_password(Url)]),
+    Options = [{connect_timeout, ?CONNECT_MS_MAX}, {timeout, ?DOWNLOAD_MS_MAX}, {ssl, tls_options()} | use_proxy(Url)],
+    case httpc:request(get, {Url, []}, Options, [{body_format, binary}]) of
+        {ok, {{_, 200, _}, _, Body}} ->
+            Body;
+        Failure ->
+            Fix = "check HTTPS_PROXY and SSL_CERT_FILE, or set CLUSTER_HOST_MIRROR to a URL or a directory with this file",
+            fail("cannot download ~ts: ~ts; ~ts", [without_password(Url), reason(Failure), Fix])
+    end.
+
+reason({ok, {{_, Status, _}, _, _}}) -> io_lib:format("the HTTP status is ~b", [Status]);
+reason({error, {failed_connect, [_, {_, _, Reason} | _]}}) -> reason({error, Reason});
+reason({error, {tls_alert, {Alert, _}}}) -> io_lib:format("TLS failed with ~s", [Alert]);
+reason({error, Reason}) -> io_lib:format("~0tP", [Reason, 12]).
+
+tls_options() ->
+    %% Without this function, a certificate for `*.example.com` matches no host.
+    Wildcards = [{match_fun, public_key:pkix_verify_hostname_match_fun(https)}],
+    [{verify, verify_peer}, {cacerts, ca_certificates()}, {depth, 10}, {customize_hostname_check, Wildcards}].
+
+ca_certificates() ->
+    Decode = fun(Pem) -> [Der || {'Certificate', Der, _} <- public_key:pem_decode(Pem)] end,
+    case variable(["HEX_CACERTS_PATH", "SSL_CERT_FILE"], unset) of
+        unset ->
+            try
+                public_key:cacerts_get()
+            catch
+                error:_ -> [Der || File <- ?CA_FILES, {ok, Pem} <- [file:read_file(File)], Der <- Decode(Pem)]
+            end;
+        Path ->
+            Decode(read("HEX_CACERTS_PATH or SSL_CERT_FILE", Path))
+    end.
+
+%% Configures the proxy for the scheme of a URL, and returns the options of the request.
+use_proxy(Url) ->
+    Name = hd(string:split(Url, ":")) ++ "_proxy",
+    case variable([Name, string:uppercase(Name)], unset) of
+        unset ->
+            [];
+        Value ->
+            case uri_string:parse(case string:find(Value, "://") of nomatch -> "http://" ++ Value; _ -> Value end) of
+                #{scheme := "http", host := [_ | _] = Host} = Proxy ->
+                    ok = httpc:set_options([{proxy, {{Host, maps:get(port, Proxy, 80)}, direct_hosts()}}]),
+                    Credentials = string:split(maps:get(userinfo, Proxy, ""), ":"),
+                    [{proxy_auth, {percent_decode(User), percent_decode(Password)}} || [User, Password] <- [Credentials]];
+                _ ->
+                    fail("~s: is not a valid proxy; use the form http://HOST:PORT", [string:uppercase(Name)])
+            end
+    end.
+
+%% Each name of NO_PROXY includes its subdomains, for which httpc needs the form `*.NAME`.
+direct_hosts() ->
+    Names = [string:trim(Name, leading, "*.") || Name <- string:lexemes(variable(["no_proxy", "NO_PROXY"], ""), ", ")],
+    [Prefix ++ Name || Name <- Names, Name =/= "", Prefix <- ["", "*."]].
+
+percent_decode(Text) ->
+    #{path := Decoded} = uri_string:percent_decode(#{path => Text}),
+    Decoded.
+
+without_password(Url) ->
+    re:replace(Url, "://[^/]*@", "://", [unicode, {return, list}]).
+
+start(Application) ->
+    case application:ensure_all_started(Application) of
+        {ok, _} -> ok;
+        {error, _} -> fail("cannot install the program: OTP lacks the application ~s; install erlang-~s", [Application, Application])
+    end.
+
+%% Old files are removed and not overwritten, because the program may be running.
+replace(Priv, Files) ->
+    _ = file:del_dir_r(Priv),
+    Check = fun
+        (ok) -> ok;
+        ({error, Reason}) -> fail("cannot write to ~ts: ~ts; check its permissions and the free space", [Priv, file:format_error(Reason)])
+    end,
+    Check(filelib:ensure_dir(filename:join([Priv, "plugins", "any"]))),
+    Install = fun({Name, Content}) ->
+        Path = filename:join(Priv, Name),
+        Check(write(Path, Content)),
+        Check(file:change_mode(Path, case Name of "cluster-host" -> 8#755; _ -> 8#644 end))
+    end,
+    lists:foreach(Install, Files).
+
+write(Path, Content) ->
+    case filelib:ensure_dir(Path) of
+        ok -> file:write_file(Path, Content);
+        Error -> Error
+    end.
+
+%% This script runs in the directory of the package, where a relative path would not mean what its author expects.
+read(Variable, Path) ->
+    filename:pathtype(Path) =:= absolute orelse fail("~s: ~ts is a relative path; use an absolute path", [Variable, Path]),
+    case file:read_file(Path) of
+        {ok, Content} -> Content;
+        {error, Reason} -> fail("cannot read ~ts: ~ts; correct ~s", [Path, file:format_error(Reason), Variable])
+    end.
+
+%% Returns the value of the first variable that is not empty.
+variable(Names, Default) ->
+    hd([Value || Name <- Names, [_ | _] = Value <- [os:getenv(Name)]] ++ [Default]).
+
+fail(Format, Arguments) ->
+    throw({failed, io_lib:format(Format, Arguments)}).
