@@ -79,9 +79,9 @@ pub enum MemberState {
 pub enum ConnectionState {
     /// The topology has no connector.
     None,
-    /// Not connected. An attempt is due.
+    /// There is no connection, or it follows a short one and has not lasted 10 s yet. Retries keep this state.
     Down,
-    /// An attempt is in progress.
+    /// The first attempt is due or in flight.
     Connecting,
     /// Connected.
     Up,

@@ -103,7 +103,7 @@ pub struct Changes {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Report {
-    /// A list that replaces all earlier reports.
+    /// A list of nodes. If it is complete, it replaces the earlier reports of its part.
     Reset(View),
     /// Changes to the earlier reports.
     Apply(Changes),

@@ -67,7 +67,8 @@ impl FromStr for ConfigDuration {
     fn from_str(text: &str) -> Result<Self, ConfigDurationError> {
         let with_units = || {
             let is_in_range = text.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX;
-            let duration = is_in_range.then(|| humantime::parse_duration(text))?.ok()?;
+            // In humantime, `M` means months. In a configuration, it is a typing error for minutes.
+            let duration = (is_in_range && !text.contains('M')).then(|| humantime::parse_duration(text))?.ok()?;
             u64::try_from(duration.as_millis()).ok()
         };
         let millis = text.parse().ok().or_else(with_units);
@@ -157,7 +158,7 @@ mod tests {
             assert_eq!((duration.get().as_millis(), duration.to_string().as_str()), (millis, shown));
             assert_eq!(duration.to_string().parse(), Ok(duration));
         }
-        for bad in ["", "s", "5x", "-1s", "1m30", "99999999999999999999s", "99999999999y", "٣s"] {
+        for bad in ["", "s", "5x", "-1s", "1m30", "1M", "99999999999999999999s", "99999999999y", "٣s"] {
             assert!(bad.parse::<ConfigDuration>().is_err(), "{bad}");
         }
     }

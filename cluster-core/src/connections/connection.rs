@@ -5,11 +5,11 @@
 //! | `Down` | an attempt is due | `Connecting`; `Soliciting` if the attempt needs a heartbeat first |
 //! | `Soliciting` | a heartbeat, or a new demand | `Down` |
 //! | `Connecting` | failure | `Down`, with back-off |
-//! | `Connecting` | the node recovers or moves, or the connector stops | `Down`, due immediately |
+//! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
 //! | `Up` | no topology wants the connection, or the node moves | `Disconnecting` |
 //! | `Disconnecting` | a topology wants the connection again, or the connector retains it | `Up` |
-//! | `Up`, `Disconnecting` | the connector stops | `Unknown` if its connections persist, otherwise `Down` |
+//! | `Up`, `Disconnecting` | the connector stops, or begins a new generation | `Unknown` if its connections persist, otherwise `Down` |
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
 //! | `Unknown` | [`UNKNOWN_MAX`] passes | `Down` |
 
@@ -63,7 +63,7 @@ pub(crate) enum Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recovery {
     None,
-    /// A node that was silent sends heartbeats. This resets the back-off.
+    /// A node that was silent sends heartbeats. An attempt starts immediately.
     Resumed,
     /// The node is ready again. This also ends flap damping.
     Ready,

@@ -8,7 +8,8 @@
 //! | is not reported again within its time to live | `Silent` | after [`FORGET_AFTER`] without a connection |
 //! | was known before the daemon restarted | `Restored` | never: the next answer decides |
 //! | was reported by a source that was replaced | `Replaced` | never: the next answer decides |
-//! | was leaving or not ready, and one of these happens | | immediately |
+//! | was leaving or not ready, and is missing from a complete answer | | immediately |
+//! | was leaving, and is not reported again within its time to live | | immediately |
 
 mod prune;
 mod report;

@@ -7,6 +7,7 @@ use cluster_client::{Client, Error as ClientError, MemberFilter, Members, Update
 use cluster_core::{
     ConnectionState, Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName,
 };
+use cluster_sdk::ConfigDuration;
 use serde::Serialize;
 
 use super::{
@@ -40,8 +41,8 @@ pub(super) struct WaitArgs {
     #[command(flatten)]
     filter: FilterArgs,
     /// Longest time to wait, such as 90s or 5m
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
-    timeout: Duration,
+    #[arg(long, value_name = "TIME", default_value = "60s")]
+    timeout: ConfigDuration,
     /// Print one JSON object: {reached, wanted, up, missing, topologies}
     #[arg(long)]
     json: bool,
@@ -81,7 +82,7 @@ pub(super) struct MembershipTracker(BTreeMap<NodeName, Result<(), (String, Optio
 
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let WaitArgs { api, members: wanted, filter, timeout, json } = args;
-    let client = api.client()?;
+    let (client, timeout) = (api.client()?, timeout.get());
     let filter = &filter.parse()?;
     let deadline = clock::now().instant.checked_add(timeout);
     let mut members = MembershipTracker::default();

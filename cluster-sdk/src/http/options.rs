@@ -31,8 +31,7 @@ const RETRIES_MAX: u32 = 10;
 /// Maximum of `body_bytes_max`.
 const BODY_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
-/// Options of an [`HttpClient`](super::HttpClient): a table in the configuration of a plugin, or set by a
-/// program.
+/// Options of the HTTP client, such as time-outs, retries and TLS.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
