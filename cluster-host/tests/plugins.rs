@@ -103,6 +103,13 @@ fn strategies_lists_names_and_describes_options() {
     assert_eq!(json[0]["name"], "tcp");
 }
 
+#[test]
+fn a_program_without_any_strategy_suggests_the_bundle() {
+    let arguments = Strategies::parse_from(["strategies", "--plugins", "/nonexistent"]);
+    let error = cluster_host::cli::strategies::strategies(&arguments.args, &mut Vec::new()).unwrap_err();
+    assert!(error.to_string().contains(", or use cluster-host-bundle, "), "{error}");
+}
+
 #[tokio::test]
 async fn a_host_applies_the_lock_file_of_its_configuration() {
     let directory = plugin_directory();

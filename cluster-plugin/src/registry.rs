@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_sdk::{ExportKind, abi::PluginEntry, config::suggestion};
+use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 
 use crate::{
     config::PluginsConfig,
-    inspect::{ExportId, PluginManifest, RejectReason, RejectedPlugin},
+    inspect::{ExportId, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP},
     scan::{DirectoryError, PluginFile, Scan, scan},
     source::{BuiltinPlugin, Source},
     trust::{TrustError, TrustPolicy},
@@ -25,6 +25,8 @@ const REJECTED_SHOWN_MAX: usize = 3;
 /// The available plugins: those linked into this program, and the files of a plugin directory. None of their code has
 /// run.
 ///
+/// If a file and a built-in plugin have a strategy or connector of the same name, the one in the file is used.
+///
 /// # Examples
 ///
 /// ```
@@ -39,7 +41,7 @@ const REJECTED_SHOWN_MAX: usize = 3;
 /// assert_eq!(error.help, "did you mean `tcp`? possible: `exec`, `stdio`, `tcp`");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct PluginRegistry {
     directory: Option<PathBuf>,
     scan: Scan,
@@ -47,6 +49,8 @@ pub struct PluginRegistry {
     policy: TrustPolicy,
     /// Program of plugin processes.
     program: Option<PathBuf>,
+    /// Whether this program is linked statically. Then it has no dynamic loader.
+    is_static: bool,
 }
 
 /// Why no plugin was found for a name.
@@ -85,13 +89,9 @@ impl PluginRegistry {
     /// be read.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {
-        let policy = TrustPolicy::default();
-        Self {
-            directory: Some(directory.to_owned()),
-            scan: scan(directory, &policy),
-            policy,
-            ..Self::default()
-        }
+        let mut registry = Self { directory: Some(directory.to_owned()), ..Self::default() };
+        registry.check_files();
+        registry
     }
 
     /// Checks the same directory again. The new registry has the same built-in plugins, and an empty `[plugins]`.
@@ -130,10 +130,23 @@ impl PluginRegistry {
         }
         self.scan.files.clear();
         self.policy = TrustPolicy::load(config)?;
-        if let Some(directory) = &self.directory {
-            self.scan = scan(directory, &self.policy);
-        }
+        self.check_files();
         Ok(())
+    }
+
+    /// Returns an error if this program is linked statically, and has plugin files or `[plugins]`.
+    #[must_use]
+    pub fn static_link_error(&self, config: &PluginsConfig) -> Option<Reason> {
+        let (cause, fix) = match self.files().first() {
+            _ if !self.is_static => return None,
+            Some(file) => (format!("{} cannot be used", file.path.display()), "remove the plugin files"),
+            None if config.requires_approval() => {
+                ("the section has no effect".to_owned(), "remove [plugins]")
+            }
+            None => return None,
+        };
+        let message = format!("{cause}: {}", RejectReason::StaticProgram);
+        Some(Reason::new(message).with_help(format!("{STATIC_PROGRAM_HELP}, or {fix}")))
     }
 
     /// Returns the `[plugins]` in effect.
@@ -172,16 +185,52 @@ impl PluginRegistry {
         self.builtins.iter().map(Source::Builtin).chain(files.map(Source::File))
     }
 
-    /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several plugins can have the
-    /// same name.
+    /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several files can have the
+    /// same name. Built-in ones that a file replaces are left out.
     #[must_use]
     pub fn exports(&self) -> Vec<(&ExportId, Source<'_>)> {
         let mut exports: Vec<_> = self
             .sources()
             .flat_map(|source| source.manifest().exports.iter().map(move |export| (export, source)))
+            .filter(|(export, source)| self.provides(*source, export.kind, &export.name))
             .collect();
         exports.sort_by_key(|(export, _)| *export);
         exports
+    }
+
+    /// Whether a plugin has a strategy or connector, and no file replaces it.
+    #[must_use]
+    pub fn provides(&self, source: Source<'_>, kind: ExportKind, name: &str) -> bool {
+        let has_name = |source: Source<'_>| source.manifest().exports(kind, name);
+        let is_file = |source: &Source<'_>| source.path().is_some();
+        has_name(source) && (is_file(&source) || !self.sources().filter(is_file).any(has_name))
+    }
+
+    /// Returns the built-in strategies and connectors that a file replaces, such as `strategy dns, connector tcp`.
+    #[must_use]
+    pub fn replaced_by(&self, file: &PluginFile) -> Option<String> {
+        let is_builtin = |export: &&ExportId| {
+            self.builtins.iter().any(|builtin| builtin.manifest.exports.contains(export))
+        };
+        let exports = &file.result.as_ref().ok()?.manifest.exports;
+        let replaced: Vec<_> = exports.iter().filter(is_builtin).map(ToString::to_string).collect();
+        (!replaced.is_empty()).then(|| replaced.join(", "))
+    }
+
+    /// Returns how to get a plugin, for a program that has no strategy.
+    #[must_use]
+    pub fn missing_plugin_help(&self) -> String {
+        match &self.directory {
+            Some(_) if self.is_static => {
+                "use cluster-host-bundle, which contains the standard strategies".to_owned()
+            }
+            Some(directory) => format!(
+                "add the plugin to {}, choose another directory with --plugins, or use cluster-host-bundle, which \
+                 contains the standard strategies",
+                directory.display()
+            ),
+            None => "add its plugin to the registry".to_owned(),
+        }
     }
 
     /// Returns the plugin that has a strategy or connector.
@@ -189,7 +238,7 @@ impl PluginRegistry {
     /// # Errors
     /// [`LookupError`] if no plugin has it, or several have it.
     pub fn find(&self, kind: ExportKind, name: &str) -> Result<Source<'_>, LookupError> {
-        let found: Vec<_> = self.sources().filter(|source| source.manifest().exports(kind, name)).collect();
+        let found: Vec<_> = self.sources().filter(|source| self.provides(*source, kind, name)).collect();
         match found.as_slice() {
             [] => Err(self.unknown(kind, name)),
             [source] => Ok(*source),
@@ -204,6 +253,16 @@ impl PluginRegistry {
 
     pub(crate) fn program(&self) -> Option<&Path> {
         self.program.as_deref()
+    }
+
+    fn check_files(&mut self) {
+        let Some(directory) = &self.directory else { return };
+        self.scan = scan(directory, &self.policy);
+        if self.is_static {
+            for PluginFile { path, result } in &mut self.scan.files {
+                *result = Err(RejectedPlugin { path: path.clone(), reason: RejectReason::StaticProgram });
+            }
+        }
     }
 
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
@@ -236,19 +295,24 @@ impl PluginRegistry {
             _ if kind == ExportKind::Connector && name == CONNECTOR_DEFAULT => {
                 format!("add {CONNECTOR_DEFAULT_FILE} to the plugin directory, or set connect = \"none\"")
             }
-            _ if names.is_empty() => match &self.directory {
-                Some(directory) => {
-                    format!(
-                        "add its plugin to {}, or choose another directory with --plugins",
-                        directory.display()
-                    )
-                }
-                None => "add its plugin to the registry".to_owned(),
-            },
+            _ if names.is_empty() => self.missing_plugin_help(),
             _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
         };
         let cause = LookupErrorCause::Unknown { has_similar: similar.is_some() };
         LookupError { message, help, cause }
+    }
+}
+
+impl Default for PluginRegistry {
+    fn default() -> Self {
+        Self {
+            directory: None,
+            scan: Scan::default(),
+            builtins: Vec::new(),
+            policy: TrustPolicy::default(),
+            program: None,
+            is_static: cfg!(target_feature = "crt-static"),
+        }
     }
 }
 

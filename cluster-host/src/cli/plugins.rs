@@ -5,13 +5,13 @@ mod lock;
 mod new;
 
 use std::{
-    io::Write,
+    io::{ErrorKind, Write},
     path::{Path, PathBuf},
     process::ExitCode,
     sync::OnceLock,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use cluster_plugin::{
     DirectoryError, InspectedPlugin, PluginFile, PluginManifest, PluginRegistry, RejectedPlugin, TrustLevel,
     connectors,
@@ -109,14 +109,16 @@ fn list(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     for builtin in registry.builtins() {
         writeln!(out, "(built in): {}", summary(&builtin.manifest))?;
     }
-    for PluginFile { path, result } in registry.files() {
+    for file @ PluginFile { path, result } in registry.files() {
+        let replaced = registry.replaced_by(file).map(|names| format!("; replaces the built-in {names}"));
+        let replaced = replaced.unwrap_or_default();
         let trust_text = |trust: &TrustLevel| match args.config {
             Some(_) => format!("; {trust}"),
             None => String::new(),
         };
         match result {
             Ok(InspectedPlugin { path, manifest, trust, .. }) => {
-                writeln!(out, "{}: {}{}", path.display(), summary(manifest), trust_text(trust))?;
+                writeln!(out, "{}: {}{replaced}{}", path.display(), summary(manifest), trust_text(trust))?;
             }
             Err(rejected) => writeln!(out, "{}: rejected: {}", path.display(), without_path(rejected))?,
         }
@@ -178,12 +180,16 @@ pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
 }
 
 impl DirectoryArgs {
-    /// Returns the plugins of the directory and of this program. An unreadable directory is an error.
+    /// Returns the plugins of the directory and of this program. An unreadable directory is an error, except for a
+    /// missing default directory of a program with built-in strategies.
     pub(super) fn scan(&self) -> Result<PluginRegistry> {
         let registry = registry(&self.plugins)?;
-        if let Some(problem @ DirectoryError::Unreadable { .. }) = registry.directory_error() {
-            bail!("{problem}");
-        }
+        let Some(problem @ DirectoryError::Unreadable { error, .. }) = registry.directory_error() else {
+            return Ok(registry);
+        };
+        let has_strategy = registry.exports().iter().any(|(export, _)| export.kind == ExportKind::Strategy);
+        ensure!(has_strategy, "{problem}; {}", registry.missing_plugin_help());
+        ensure!(error.kind() == ErrorKind::NotFound && self.plugins == default_directory(), "{problem}");
         Ok(registry)
     }
 }

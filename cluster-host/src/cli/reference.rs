@@ -106,7 +106,9 @@ fn offers(registry: &PluginRegistry, kind: ExportKind, out: &mut dyn Write) -> R
     for source in registry.sources() {
         let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin, &serde_json::Value::Null)?;
         let offers = plugin.describe().with_context(|| format!("describing {source}"))?;
-        let offers = offers.into_iter().filter(|offer| offer.kind == kind);
+        let offers = offers
+            .into_iter()
+            .filter(|offer| offer.kind == kind && registry.provides(source, kind, &offer.name));
         described.extend(offers.map(|offer| (source, offer)));
     }
     described.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));

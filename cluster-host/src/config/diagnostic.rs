@@ -102,6 +102,8 @@ pub struct LoadedConfig {
     pub config: Config,
     /// Topologies whose nodes do not receive the result of `[node.check]`, if the plugins were checked.
     pub(super) unannounced: Vec<cluster_core::TopologyName>,
+    /// Rejected plugin files that may have been meant to replace a built-in strategy.
+    pub(super) rejected_files: Vec<cluster_core::Reason>,
     file: PathBuf,
     spans: SpanMap,
 }
@@ -208,7 +210,7 @@ impl Error for ConfigErrors {}
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {
-        Self { config, unannounced: Vec::new(), file: file.to_owned(), spans }
+        Self { config, unannounced: Vec::new(), rejected_files: Vec::new(), file: file.to_owned(), spans }
     }
 
     /// Returns the file, as it was named.

@@ -28,6 +28,10 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     if topologies.is_empty() {
         warn("topologies", "without a topology, no node is discovered".to_owned(), "");
     }
+    for reason in &loaded.rejected_files {
+        let message = format!("{}, so it replaces no built-in strategy", reason.message());
+        warn("plugins", message, reason.help().unwrap_or_default());
+    }
     warn_about_local_node(loaded, &mut warn);
     let Config { on_event: hooks, state, node, .. } = &loaded.config;
     let help = match (state.enabled, &state.directory) {

@@ -133,8 +133,13 @@ pub(crate) fn check_json(
 
 /// Applies the `[plugins]` of a configuration to the registry, and checks the options of the plugins.
 pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginRegistry) -> Vec<Diagnostic> {
+    if let Some(reason) = registry.static_link_error(&loaded.config.plugins) {
+        let error = loaded.error("plugins", reason.message());
+        return vec![error.with_help(reason.help().map(str::to_owned)).about_plugin()];
+    }
     match registry.apply_config(&loaded.config.plugins) {
         Ok(()) => {
+            loaded.rejected_files = validate::rejected_files(&loaded.config, registry);
             loaded.unannounced = validate::unannounced(&loaded.config, registry);
             validate(loaded, registry)
         }

@@ -1,7 +1,7 @@
 //! Checks the options of strategies and connectors with their plugins.
 
 use cluster_core::{Reason, TopologyName};
-use cluster_plugin::{LoadError, PluginRegistry, open_plugin};
+use cluster_plugin::{LoadError, PluginRegistry, RejectedPlugin, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
 
 use super::{
@@ -64,6 +64,18 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
     };
     let silent = config.topologies.iter().filter(|(_, topology)| announces(topology) == Some(false));
     silent.map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the rejected plugin files if a topology uses a built-in strategy. Without such a strategy, a rejected file
+/// that the configuration needs is an error.
+pub(super) fn rejected_files(config: &Config, registry: &PluginRegistry) -> Vec<Reason> {
+    let is_builtin = |topology: &TopologyConfig| {
+        registry.find(ExportKind::Strategy, &topology.strategy).is_ok_and(|source| source.path().is_none())
+    };
+    if !config.topologies.values().any(is_builtin) {
+        return Vec::new();
+    }
+    registry.files().iter().filter_map(|file| file.result.as_ref().err()).map(rejection_reason).collect()
 }
 
 struct Validator<'a> {
@@ -161,7 +173,13 @@ fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> O
 
 /// Returns why a plugin cannot be loaded, and how to fix it.
 pub(crate) fn load_reason(error: LoadError) -> Reason {
-    let LoadError::Rejected(rejected) = error else { return error.to_string().into() };
+    match error {
+        LoadError::Rejected(rejected) => rejection_reason(&rejected),
+        error => error.to_string().into(),
+    }
+}
+
+fn rejection_reason(rejected: &RejectedPlugin) -> Reason {
     let reason = Reason::new(format!("{}: {}", rejected.path.display(), rejected.reason));
     match rejected.help() {
         Some(help) => reason.with_help(help),

@@ -167,6 +167,7 @@ impl ConfigReloader {
             let ValidatedConfig { desired, warnings } = checked?;
             let changes = send_command(commands, |answer| Command::Apply(desired, answer)).await?;
             let plugin_files = file_changes(&seen.registry, &registry);
+            log_replacements(&seen.registry, &registry);
             seen.registry = Arc::new(registry);
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
@@ -226,6 +227,21 @@ fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, 
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
     let desired = Arc::new(DesiredState::new(loaded.config, registry)?);
     Ok(ValidatedConfig { desired, warnings })
+}
+
+/// Logs each plugin file that begins or ceases to replace built-in strategies or connectors.
+pub(crate) fn log_replacements(old: &PluginRegistry, new: &PluginRegistry) {
+    let replacements = |registry: &PluginRegistry| -> BTreeSet<_> {
+        let replacement = |file: &PluginFile| Some((file.path.clone(), registry.replaced_by(file)?));
+        registry.files().iter().filter_map(replacement).collect()
+    };
+    let (old, new) = (replacements(old), replacements(new));
+    for (file, builtin) in old.difference(&new) {
+        info!(file = %file.display(), builtin, "plugin file no longer replaces built-in code");
+    }
+    for (file, builtin) in new.difference(&old) {
+        info!(file = %file.display(), builtin, "plugin file replaces built-in code");
+    }
 }
 
 /// Describes how the plugin files differ between two scans.

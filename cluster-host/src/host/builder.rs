@@ -22,7 +22,7 @@ use crate::{
     config::Config,
     controller::{
         ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
-        STOP_MAX, StartError, incarnation_at,
+        STOP_MAX, StartError, incarnation_at, log_replacements,
     },
     net::Listener,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
@@ -146,6 +146,7 @@ impl HostBuilder {
         let counters = Arc::new(Counters::new(now.wall, &config.cluster));
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
+        log_replacements(&PluginRegistry::new(), &registry);
         let new_epoch = Epoch(random.u64(..));
         let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();

@@ -19,7 +19,7 @@ pub struct PluginUse {
 /// Lists all plugins. With `uses` the list contains the topologies that use each plugin.
 pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>) -> Plugins {
     let used_by = |source: Source<'_>| {
-        let is_from = |part: &&PluginUse| source.manifest().exports(part.kind, &part.name);
+        let is_from = |part: &&PluginUse| registry.provides(source, part.kind, &part.name);
         let mut topologies: Vec<_> = uses?.iter().filter(is_from).map(|part| part.topology.clone()).collect();
         topologies.dedup();
         Some(topologies)

@@ -12,6 +12,8 @@ use crate::signature::{SignatureError, sign_command};
 
 /// Limit of the size of a plugin file.
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Fix of [`RejectReason::StaticProgram`].
+pub(crate) const STATIC_PROGRAM_HELP: &str = "use a build of cluster-host that is linked dynamically";
 
 /// A plugin file that is not loaded. None of its code has run, and the other plugins are not affected.
 ///
@@ -185,6 +187,9 @@ pub enum RejectReason {
     /// The processor does not have instructions that the plugin uses.
     #[error("needs a processor with {}, which this machine does not have", .0.join(", "))]
     CpuFeaturesMissing(Vec<&'static str>),
+    /// This program has no dynamic loader.
+    #[error("this program is linked statically, and cannot load plugin files")]
+    StaticProgram,
 }
 
 impl RejectedPlugin {
@@ -247,6 +252,7 @@ impl RejectReason {
                 "build it with panic=unwind, or run it with isolation = \"process\"".to_owned()
             }
             Self::CpuFeaturesMissing(_) => "build it without target-cpu=native".to_owned(),
+            Self::StaticProgram => STATIC_PROGRAM_HELP.to_owned(),
             Self::NoSealedCopy(_) => {
                 "allow the system call memfd_create in the seccomp filter of cluster-host".to_owned()
             }
@@ -284,6 +290,7 @@ impl RejectReason {
             Self::NotApproved { .. } => "not_approved",
             Self::Unsigned(_) => "unsigned",
             Self::CpuFeaturesMissing(_) => "cpu_features_missing",
+            Self::StaticProgram => "static_program",
         }
     }
 }

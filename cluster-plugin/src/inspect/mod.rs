@@ -26,7 +26,7 @@ use rustix::{
     io::Errno,
 };
 
-pub(crate) use self::content_hash::read_chunks;
+pub(crate) use self::{content_hash::read_chunks, error::STATIC_PROGRAM_HELP};
 pub use self::{
     content_hash::{ContentHash, NotAHash},
     error::{PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},

@@ -32,9 +32,9 @@ fn finds_valid_plugins_next_to_rejected_files() {
 #[test]
 fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
     let directory = protected_directory();
-    write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:one s:two c:tcp"));
+    write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:one s:two"));
     write(&directory.path().join("b.so"), &with_exports(&plugin(), "s:two c:one"));
-    let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    let registry = PluginRegistry::scan(directory.path());
     assert!(registry.find(ExportKind::Strategy, "one").is_ok());
     assert!(registry.find(ExportKind::Connector, "one").is_ok());
     let message = |kind, name| {
@@ -46,9 +46,42 @@ fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
         message(ExportKind::Strategy, "two"),
         r#"several plugins have the strategy "two": DIR/a.so and DIR/b.so"#
     );
+}
+
+#[test]
+fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
+    let directory = protected_directory();
+    let path = directory.path().join("a.so");
+    write(&path, &with_exports(&plugin(), "s:exec c:tcp"));
+    let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    assert_eq!(registry.find(ExportKind::Connector, "tcp").unwrap().path(), Some(&*path));
+    assert_eq!(registry.find(ExportKind::Connector, "exec").unwrap().path(), None);
+    assert_eq!(registry.replaced_by(&registry.files()[0]).unwrap(), "connector tcp");
+    let exports = registry.exports();
+    let tcp = exports.iter().filter(|(export, _)| export.name == "tcp");
+    assert_eq!(tcp.map(|(_, source)| source.path()).collect::<Vec<_>>(), [Some(&*path)]);
+}
+
+#[test]
+fn a_static_program_refuses_plugin_files_and_their_configuration() {
+    let directory = protected_directory();
+    let error = |is_static, lock: Option<&str>| {
+        let mut registry = PluginRegistry { is_static, ..PluginRegistry::scan(directory.path()) };
+        registry.check_files();
+        let config = PluginsConfig { lock: lock.map(PathBuf::from), ..PluginsConfig::default() };
+        let error = registry.static_link_error(&config)?;
+        assert_eq!(registry.sources().count(), 0);
+        let text = format!("{}; {}", error.message(), error.help().unwrap());
+        Some(text.replace(directory.path().to_str().unwrap(), "DIR"))
+    };
+    assert_eq!(error(true, None), None);
+    assert!(error(true, Some("plugins.lock")).unwrap().ends_with(", or remove [plugins]"));
+    write(&directory.path().join("a.so"), &plugin());
+    assert_eq!(error(false, Some("plugins.lock")), None);
     assert_eq!(
-        message(ExportKind::Connector, "tcp"),
-        r#"several plugins have the connector "tcp": the built-in cluster-plugin and DIR/a.so"#
+        error(true, None).unwrap(),
+        "DIR/a.so cannot be used: this program is linked statically, and cannot load plugin files; use a build of \
+         cluster-host that is linked dynamically, or remove the plugin files"
     );
 }
 
@@ -82,7 +115,11 @@ fn an_unknown_name_without_any_plugin_has_the_directory() {
     let directory = protected_directory();
     let error = unknown_strategy(directory.path(), "gossip");
     assert_eq!(error.message, r#"no plugin has the strategy "gossip""#);
-    assert_eq!(error.help, "add its plugin to DIR, or choose another directory with --plugins");
+    assert_eq!(
+        error.help,
+        "add the plugin to DIR, choose another directory with --plugins, or use cluster-host-bundle, which contains \
+         the standard strategies"
+    );
     let error = unknown_strategy(&directory.path().join("missing"), "gossip");
     assert_eq!(
         error.message,

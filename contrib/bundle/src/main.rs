@@ -1,7 +1,7 @@
-//! `cluster-host` with all plugins of this repository in one program, for the package for Elixir and Erlang.
+//! `cluster-host` with the plugins of its repository in one program, except `strategy-ec2`.
 //!
-//! The package has no plugin files, because `cluster-host` loads only files of its own user or of root. The files of an
-//! Elixir release can belong to another user.
+//! The package for Elixir and Erlang uses this program, because `cluster-host` loads only files of its own user or of
+//! root. The files of an Elixir release can belong to another user.
 
 #![forbid(unsafe_code)]
 
