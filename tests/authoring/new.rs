@@ -201,6 +201,29 @@ fn new_crates_contain_the_tested_templates() {
     }
 }
 
+#[test]
+fn the_sdk_is_a_path_only_inside_a_checkout() {
+    let directory = private_directory();
+    let root = directory.path().canonicalize().unwrap();
+    fs::create_dir_all(root.join("checkout/cluster-sdk")).unwrap();
+    fs::write(root.join("checkout/cluster-sdk/Cargo.toml"), "[package]\nname = \"cluster-sdk\"\n").unwrap();
+    let manifest = |path: &str| -> toml::Table {
+        let mut new = command(&root, "cluster-host");
+        let output =
+            new.args(["plugins", "new", "a", "--path", path]).env_remove("CLUSTER_HOST_SDK").output();
+        assert!(output.unwrap().status.success());
+        fs::read_to_string(root.join(path).join("Cargo.toml")).unwrap().parse().unwrap()
+    };
+    let outside = manifest("outside");
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(outside["dependencies"]["cluster-sdk"], toml::toml! { version = version }.into());
+    assert!(!outside.contains_key("workspace"));
+    let inside = manifest("checkout/mine/inside");
+    let path = inside["dependencies"]["cluster-sdk"]["path"].as_str();
+    assert_eq!(path, root.join("checkout/cluster-sdk").to_str());
+    assert!(inside.contains_key("workspace"));
+}
+
 /// The workspace builds and tests the code of these crates, so that their dependencies are compiled only once.
 #[test]
 fn examples_have_the_dependencies_with_which_they_are_tested() {

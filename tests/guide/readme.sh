@@ -31,3 +31,7 @@ mount -t tmpfs tmpfs /opt
     export RELEASE_DISTRIBUTION=name RELEASE_NODE=shop@10.0.0.2 RELEASE_COOKIE=the-same-on-all-machines RELEASE_TMP=/run/other
     ip netns exec other /opt/shop/bin/shop daemon
 )
+
+# The reader starts in the checkout, and sets this variable there.
+unset CLUSTER_HOST_SDK
+cd "$GUIDE_SOURCE"

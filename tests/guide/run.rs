@@ -131,6 +131,7 @@ fn namespaced(directory: &Path) -> Command {
         .env_clear()
         .env("PATH", format!("{}:{}", host.parent().unwrap().display(), variable("PATH")))
         .env("HOME", directory)
+        .env("CLUSTER_HOST_SDK", repository())
         .env("LD_LIBRARY_PATH", variable("LD_LIBRARY_PATH"))
 .env("LANG", "C.UTF-8")
         .env("ERL_AFLAGS", variable("ERL_AFLAGS"))

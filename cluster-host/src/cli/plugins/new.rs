@@ -35,8 +35,9 @@ pub(super) struct NewArgs {
     /// Directory of the new project [default: strategy-NAME or connector-NAME]
     #[arg(long, value_name = "DIR")]
     path: Option<PathBuf>,
-    /// Source of cluster-sdk: a checkout, or a version [default: the checkout that this program was built from]
-    #[arg(long, value_name = "PATH|VERSION")]
+    /// Source of cluster-sdk: a checkout, or a version [default: the checkout that contains the new project, otherwise
+    /// the version of this program]
+    #[arg(long, value_name = "PATH|VERSION", env = "CLUSTER_HOST_SDK")]
     sdk: Option<Sdk>,
 }
 
@@ -120,10 +121,14 @@ const DIRECTORY_MODE: u32 = 0o755;
 /// A file already exists or cannot be written. Files that were written before stay.
 pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let kind = args.kind.kind();
-    let sdk = args.sdk.clone().unwrap_or_default();
     let crate_name = format!("{}-{}", kind.word, args.name);
     let directory = args.path.clone().unwrap_or_else(|| PathBuf::from(&crate_name));
     ensure_free(&directory)?;
+    create_directory(&directory).with_context(|| directory.display().to_string())?;
+    let checkout = Sdk::of_checkout_around(&directory);
+    // Without its own workspace, Cargo would search the project in the workspace of the checkout.
+    let manifest = if checkout.is_some() { format!("{CARGO}\n[workspace]\n") } else { CARGO.to_owned() };
+    let sdk = args.sdk.clone().or(checkout).unwrap_or_else(Sdk::of_this_version);
     let library = crate_name.replace('-', "_");
     let file = format!("lib{library}.so");
     let attempt = match kind.config {
@@ -143,7 +148,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         ("Newcomer", &args.name.type_name()),
     ];
     for (name, template) in [
-        ("Cargo.toml", CARGO),
+        ("Cargo.toml", manifest.as_str()),
         ("clippy.toml", CLIPPY),
         (".gitignore", GITIGNORE),
         ("README.md", README),
@@ -162,6 +167,12 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     writeln!(out, "  cd {shown} && cargo test && cargo build")?;
     writeln!(out, "  install -D -m 644 target/debug/{file} plugins/{file}")?;
     writeln!(out, "  {attempt}")?;
+    if let Sdk::Version(version) = sdk {
+        writeln!(
+            out,
+            "The project needs cluster-sdk {version} from crates.io. To use a checkout, pass --sdk PATH."
+        )?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -194,10 +205,13 @@ fn ensure_free(directory: &Path) -> Result<()> {
 }
 
 fn write(path: &Path, text: &[u8]) -> Result<()> {
-    let create = |directory| DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory);
-    let written = path.parent().map_or(Ok(()), create);
+    let written = path.parent().map_or(Ok(()), create_directory);
     let written = written.and_then(|()| File::create_new(path)?.write_all(text));
     written.with_context(|| path.display().to_string())
+}
+
+fn create_directory(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)
 }
 
 impl KindArgs {

@@ -7,12 +7,6 @@ use std::{
 };
 
 const CRATE: &str = "cluster-sdk";
-/// Source directory of this crate, on the machine that built it. Released packages (`scripts/dist.sh`) do not contain
-/// it.
-const HERE: Option<&str> = match option_env!("CLUSTER_HOST_DIST") {
-    None => Some(env!("CARGO_MANIFEST_DIR")),
-    Some(_) => None,
-};
 
 /// Source of the dependency `cluster-sdk`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +29,16 @@ pub(super) enum SdkError {
 }
 
 impl Sdk {
+    /// Returns the version of this program.
+    pub(super) fn of_this_version() -> Self {
+        Self::Version(env!("CARGO_PKG_VERSION").to_owned())
+    }
+
+    /// Returns the SDK of the checkout that contains a directory. The directory must exist.
+    pub(super) fn of_checkout_around(directory: &Path) -> Option<Self> {
+        directory.canonicalize().ok()?.ancestors().find_map(Self::at)
+    }
+
     /// Returns the value of `cluster-sdk =` in `Cargo.toml`, without the braces.
     pub(super) fn dependency(&self) -> String {
         match self {
@@ -57,15 +61,6 @@ impl Sdk {
             let is_it = manifest.lines().any(|line| line.trim_end() == format!("name = {CRATE:?}"));
             is_it.then(|| path.canonicalize().ok().map(Self::Path)).flatten()
         })
-    }
-}
-
-impl Default for Sdk {
-    /// Returns the checkout that this program was built from, or the version of this program if the checkout is
-    /// missing.
-    fn default() -> Self {
-        let checkout = HERE.and_then(|here| Path::new(here).parent()).and_then(Self::at);
-        checkout.unwrap_or_else(|| Self::Version(env!("CARGO_PKG_VERSION").to_owned()))
     }
 }
 
@@ -92,7 +87,7 @@ mod tests {
         let sdk = Sdk::Path(root.join(CRATE).canonicalize().unwrap());
         assert_eq!(root.to_str().unwrap().parse(), Ok(sdk.clone()));
         assert_eq!(root.join(CRATE).to_str().unwrap().parse(), Ok(sdk.clone()));
-        assert_eq!(Sdk::default(), sdk);
+        assert_eq!(Sdk::of_checkout_around(&root.join("docs/plugins")), Some(sdk.clone()));
         assert!(sdk.lock().is_some());
         assert_eq!(root.join("docs").to_str().unwrap().parse::<Sdk>(), Err(SdkError::NotThere));
         assert_eq!("0.1".parse(), Ok(Sdk::Version("0.1".to_owned())));
