@@ -6,6 +6,8 @@ use std::{
     str::FromStr,
 };
 
+use crate::platform::RUN_DIRECTORY;
+
 /// Runtime directory of the systemd service. Only root can create a directory in `/run`.
 pub const SERVICE_DIRECTORY: &str = "/run/cluster-host";
 
@@ -41,7 +43,7 @@ pub struct AddressError(String);
 ///
 /// - If systemd sets `$RUNTIME_DIRECTORY`, the socket is in that directory.
 /// - For root, it is in `/run/cluster-host` if that directory exists, otherwise in `/run`. Other variables are ignored,
-///   because services and login shells have different values.
+///   because services and login shells have different values. On macOS, it is in `/var/run`.
 /// - For other users, it is in `$XDG_RUNTIME_DIR` or `/run/user/UID`.
 /// - If neither exists, as in containers, it is `/tmp/cluster-host-UID.sock`.
 #[must_use]
@@ -60,7 +62,7 @@ fn socket_path(user: u32, configured: Option<&Path>, is_dir: &dyn Fn(&Path) -> b
     match configured {
         Some(directory) => directory.join(FILE),
         None if is_root && is_dir(service) => service.join(FILE),
-        None if is_root => Path::new("/run").join(FILE),
+        None if is_root => Path::new(RUN_DIRECTORY).join(FILE),
         None if is_dir(&session) => session.join(FILE),
         None => PathBuf::from(format!("/tmp/cluster-host-{user}.sock")),
     }
@@ -162,7 +164,9 @@ mod tests {
         let path = |user, configured: Option<&str>, exists| {
             socket_path(user, configured.map(Path::new), &|_| exists).display().to_string()
         };
-        assert_eq!(path(0, None, false), "/run/cluster-host.sock");
+        let of_root =
+            if cfg!(target_os = "macos") { "/var/run/cluster-host.sock" } else { "/run/cluster-host.sock" };
+        assert_eq!(path(0, None, false), of_root);
         assert_eq!(path(0, None, true), "/run/cluster-host/cluster-host.sock");
         assert_eq!(path(0, Some("/run/other"), true), "/run/other/cluster-host.sock");
         assert_eq!(path(7, Some("/x"), true), "/x/cluster-host.sock");

@@ -7,6 +7,7 @@ mod events;
 mod filter;
 mod http;
 mod json;
+mod platform;
 mod update;
 
 pub use self::{

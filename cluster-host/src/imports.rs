@@ -7,8 +7,20 @@ use std::{
 };
 
 /// Modules of this crate, from the highest layer to the lowest.
-const LAYERS: [&str; 11] =
-    ["cli", "host", "api", "controller", "hooks", "state", "status", "config", "net", "io", "clock"];
+const LAYERS: [&str; 12] = [
+    "cli",
+    "host",
+    "api",
+    "controller",
+    "hooks",
+    "state",
+    "status",
+    "config",
+    "net",
+    "io",
+    "clock",
+    "platform",
+];
 
 /// Path of a module or an item, such as `["api", "routes"]`. The path of `lib.rs` is empty.
 type ModulePath = Vec<String>;

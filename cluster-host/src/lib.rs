@@ -38,6 +38,7 @@ mod host;
 mod imports;
 mod io;
 mod net;
+mod platform;
 pub mod state;
 mod status;
 

@@ -9,6 +9,8 @@ use serde::{
     de::{self, Error},
 };
 
+use crate::platform::HAS_SANDBOX;
+
 /// Process in which a strategy or connector runs: `"in-process"`, `"process"`, or a table such as
 /// `{ process = { pass_env = ["AWS_*"] } }`.
 ///
@@ -46,13 +48,16 @@ pub struct ProcessConfig {
     /// Variables that are copied from the environment of `cluster-host`: names, or prefixes such as `AWS_*`.
     pub pass_env: Vec<String>,
     /// Files and directories that the plugin may read, in addition to the system's and those that its config names.
-    /// Enforced only by kernels with Landlock.
+    /// Needs Linux. Enforced only by kernels with Landlock.
+    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub read: Vec<PathBuf>,
-    /// Files and directories that the plugin may read and write.
+    /// Files and directories that the plugin may read and write. Needs Linux.
+    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub write: Vec<PathBuf>,
     /// User of the process: a name, `UID` or `UID:GID`. Only if `cluster-host` runs as root.
     pub user: Option<String>,
-    /// Limit of its memory, in MiB.
+    /// Limit of its memory, in MiB. Needs Linux.
+    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub memory_mib_max: NonZeroU32,
     /// Time without a heartbeat after which the process counts as hung and is killed. At least 100 ms.
     #[serde(deserialize_with = "hang_after")]
@@ -100,6 +105,18 @@ impl Default for ProcessConfig {
             memory_mib_max: NonZeroU32::MIN.saturating_add(511),
             hang_after: ConfigDuration::from_secs(10),
         }
+    }
+}
+
+/// Parses an option that only a system with a sandbox can apply.
+fn sandbox_option<'de, const IS_AVAILABLE: bool, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    let value = T::deserialize(deserializer)?;
+    if IS_AVAILABLE {
+        Ok(value)
+    } else {
+        Err(D::Error::custom("needs Linux: this system cannot limit a plugin process; remove the option"))
     }
 }
 
@@ -173,5 +190,22 @@ impl JsonSchema for IsolationConfig {
                 },
             ],
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn limits_are_errors_on_a_system_without_a_sandbox() {
+        let error = sandbox_option::<false, _, u32>(json!(64)).unwrap_err();
+        assert!(error.to_string().starts_with("needs Linux: "), "{error}");
+        for option in [json!({ "read": [] }), json!({ "write": ["/tmp"] }), json!({ "memory_mib_max": 512 })]
+        {
+            assert_eq!(ProcessConfig::deserialize(&option).is_ok(), cfg!(target_os = "linux"), "{option}");
+        }
     }
 }

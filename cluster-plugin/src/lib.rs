@@ -30,6 +30,8 @@ mod isolation;
 #[cfg(feature = "loader")]
 mod loader;
 mod open;
+mod platform;
+mod private_copy;
 mod probe;
 mod registry;
 mod scan;

@@ -1,9 +1,12 @@
 //! Loads plugins into this process.
 //!
-//! The file that was checked stays open, and the dynamic loader opens it by the name of its descriptor in `/proc`.
+//! On Linux, the file that was checked stays open, and the dynamic loader opens it by the name of its descriptor in `/proc`.
 //! The descriptor is never closed: glibc identifies a library by the name that it was opened with, so for a reused
 //! descriptor number it would return the old library. If the content was hashed, the descriptor is that of a sealed
 //! copy.
+//!
+//! The dynamic loader of macOS needs a path. There, the open file is copied to a private directory, checked again,
+//! loaded, and removed.
 //!
 //! Libraries are never unloaded, because threads and thread-local destructors of a plugin can outlive its instances.
 
@@ -30,12 +33,11 @@ use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 
 use crate::{
     error::LoadError,
-    inspect::{self, CodeId, InspectedPlugin, RejectReason, RejectedPlugin},
+    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
+    platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
+    private_copy::PrivateCopy,
     source::Source,
 };
-
-/// `RTLD_NODELETE` of Linux, which is missing in `libloading`: even `dlclose` does not unload the library.
-const RTLD_NODELETE: i32 = 0x1000;
 
 /// Loads a plugin into this process. A plugin that is already loaded is returned again.
 ///
@@ -89,7 +91,8 @@ pub(crate) fn load_open_file(file: File, plugin: &InspectedPlugin) -> Result<Loa
     if let Some(plugin) = loaded.get(&plugin.code_id()) {
         return Ok(*plugin);
     }
-    let entry = open_library(file, plugin)?;
+    let library = if LOADS_DESCRIPTORS { open_descriptor(file, plugin) } else { open_copy(&file, plugin) };
+    let entry = find_entry(library?, plugin)?;
     let tables = Source::File(plugin).check_tables(entry)?;
     loaded.insert(plugin.code_id(), tables);
     Ok(tables)
@@ -101,17 +104,37 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
     LOADED.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn open_library(file: File, plugin: &InspectedPlugin) -> Result<&'static PluginEntry, LoadError> {
-    let descriptor_path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let failed = |error: &dyn fmt::Display| LoadError::DynamicLoader {
-        path: plugin.path.clone(),
-        message: error.to_string().replace(&descriptor_path, &display(&plugin.path)),
-    };
+fn open_descriptor(file: File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
+    let library = open_library(format!("{DESCRIPTORS}/{}", file.as_raw_fd()).as_ref(), plugin)?;
+    let _never_closed = file.into_raw_fd();
+    Ok(library)
+}
+
+fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
+    let rejected = |reason| RejectedPlugin { path: plugin.path.clone(), reason };
+    let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX);
+    let copy = copy.map_err(|error| rejected(RejectReason::NoSealedCopy(error)))?;
+    let path = copy.path().canonicalize().map_err(|error| rejected(RejectReason::Unreadable(error)))?;
+    // This includes the directories above the copy: no other user may be able to replace it.
+    inspect::open_file(&path).map_err(|error| rejected(error.reason))?;
+    open_library(&path, plugin)
+}
+
+fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, only root and the user
     // of this process could write it, and the configuration names it. Its code is trusted from here on.
-    let library = unsafe { Library::open(Some(&descriptor_path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
-    let library = library.map_err(|error| failed(&error))?;
-    let _never_closed = file.into_raw_fd();
+    let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
+    library.map_err(|error| LoadError::DynamicLoader {
+        path: plugin.path.clone(),
+        message: error.to_string().replace(&display(path), &display(&plugin.path)),
+    })
+}
+
+fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static PluginEntry, LoadError> {
+    let failed = |error: &dyn fmt::Display| LoadError::DynamicLoader {
+        path: plugin.path.clone(),
+        message: error.to_string(),
+    };
     // SAFETY: this only returns the address. The bytes there are checked below.
     let symbol = unsafe { library.get::<*const ()>(plugin.symbol.as_bytes()) };
     let symbol = symbol.map_err(|error| failed(&error))?.as_raw_ptr();

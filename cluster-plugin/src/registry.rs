@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    env::consts::DLL_SUFFIX,
     path::{Path, PathBuf},
 };
 
@@ -17,8 +18,8 @@ use crate::{
 
 /// The connector of topologies without `connect`.
 pub const CONNECTOR_DEFAULT: &str = "erlang";
-/// File of the plugin with the default connector.
-const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd.so";
+/// File of the plugin with the default connector, without its extension.
+const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd";
 /// Limit of the rejected files that a [`LookupError`] lists.
 const REJECTED_SHOWN_MAX: usize = 3;
 
@@ -85,7 +86,7 @@ impl PluginRegistry {
         Self::default()
     }
 
-    /// Checks all files `*.so` in a directory. [`PluginRegistry::directory_error`] returns the error if the directory cannot
+    /// Checks all files `*.so` and `*.dylib` in a directory. [`PluginRegistry::directory_error`] returns the error if the directory cannot
     /// be read.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {
@@ -293,7 +294,9 @@ impl PluginRegistry {
         let help = match rejected_help {
             Some(help) if similar.is_none() => help,
             _ if kind == ExportKind::Connector && name == CONNECTOR_DEFAULT => {
-                format!("add {CONNECTOR_DEFAULT_FILE} to the plugin directory, or set connect = \"none\"")
+                format!(
+                    "add {CONNECTOR_DEFAULT_FILE}{DLL_SUFFIX} to the plugin directory, or set connect = \"none\""
+                )
             }
             _ if names.is_empty() => self.missing_plugin_help(),
             _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
@@ -303,6 +306,7 @@ impl PluginRegistry {
     }
 }
 
+#[allow(clippy::derivable_impls, reason = "`is_static` is true in a static build")]
 impl Default for PluginRegistry {
     fn default() -> Self {
         Self {

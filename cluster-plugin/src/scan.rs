@@ -14,7 +14,7 @@ use crate::{
 /// Limit of the number of plugin files in a directory. Other files are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
 
-/// A file `*.so` in the plugin directory.
+/// A file `*.so` or `*.dylib` in the plugin directory.
 #[derive(Debug)]
 pub struct PluginFile {
     /// Path of the file.
@@ -85,12 +85,13 @@ pub(crate) fn scan(directory: &Path, policy: &TrustPolicy) -> Scan {
     Scan { files: names.into_iter().map(check).collect(), error }
 }
 
-/// Returns the names of all files `*.so` in a directory, sorted.
+/// Returns the names of all plugin files in a directory, sorted. Files of another system are included, so that their
+/// error is shown.
 fn plugin_names(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();
-        if Path::new(&name).extension() == Some(OsStr::new("so")) {
+        if matches!(Path::new(&name).extension().and_then(OsStr::to_str), Some("so" | "dylib")) {
             names.push(name);
         }
     }

@@ -1,6 +1,8 @@
 //! A real plugin file for tests, and modified copies of it.
+#![cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "the tests of ELF files need Linux"))]
 
 use std::{
+    env::consts::DLL_SUFFIX,
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt as _,
     path::Path,
@@ -23,7 +25,7 @@ pub(crate) const EXPORTS: usize = 328;
 
 /// Returns the file of `plugin-faulty`, which Cargo puts next to the test executable because it is a dev-dependency.
 pub(crate) fn plugin() -> Vec<u8> {
-    let path = std::env::current_exe().unwrap().with_file_name("libplugin_faulty.so");
+    let path = std::env::current_exe().unwrap().with_file_name(format!("libplugin_faulty{DLL_SUFFIX}"));
     fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 

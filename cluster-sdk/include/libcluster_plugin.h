@@ -189,7 +189,11 @@ typedef struct {
     const libcluster_table *table;
 } libcluster_entry;
 
-#if defined(__x86_64__)
+#if defined(__APPLE__) && defined(__x86_64__)
+#define LIBCLUSTER_TARGET "x86_64-apple-darwin"
+#elif defined(__APPLE__) && defined(__aarch64__)
+#define LIBCLUSTER_TARGET "aarch64-apple-darwin"
+#elif defined(__x86_64__)
 #define LIBCLUSTER_TARGET "x86_64-unknown-linux-gnu"
 #elif defined(__aarch64__)
 #define LIBCLUSTER_TARGET "aarch64-unknown-linux-gnu"

@@ -14,6 +14,7 @@ mod file;
 mod http;
 mod options;
 mod parser;
+mod platform;
 mod poll;
 #[cfg(test)]
 mod testing;

@@ -23,6 +23,7 @@ mod etf;
 pub mod fuzz;
 mod health;
 mod message;
+mod platform;
 mod probe;
 mod protection;
 #[doc(hidden)]

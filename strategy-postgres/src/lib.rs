@@ -16,6 +16,7 @@ mod connection_string;
 mod error;
 mod options;
 mod password_file;
+mod platform;
 mod settings;
 mod store;
 mod table;

@@ -17,13 +17,12 @@ use crate::{
     connection_string::{self, Parameters},
     options::{PostgresConfig, SslMode},
     password_file,
+    platform::DEFAULT_SOCKET_DIRECTORY,
 };
 
 /// Time limit for a TCP connection to one address of a host, so that there is time for the next one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_PORT: u16 = 5432;
-/// Default of the packages of Debian and Red Hat.
-const DEFAULT_SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 
 /// Values of a parameter that the strategy supports.
 enum Values {

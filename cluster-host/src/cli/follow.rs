@@ -56,9 +56,11 @@ pub(super) async fn stdout_closed() {
     loop {
         checks.tick().await;
         let stdout = io::stdout();
-        let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
-        // Without requested events, poll reports only errors.
-        if poll(&mut watched, Some(&Timespec::default())).is_ok_and(|closed| closed > 0) {
+        let mut watched = [PollFd::new(&stdout, PollFlags::HUP)];
+        let polled = poll(&mut watched, Some(&Timespec::default()));
+        // macOS reports `NVAL` for a terminal, which is not its end.
+        let is_closed = |stdout: &PollFd<'_>| stdout.revents().intersects(PollFlags::HUP | PollFlags::ERR);
+        if polled.is_ok() && watched.iter().any(is_closed) {
             return;
         }
     }

@@ -66,7 +66,7 @@ const DEFAULT_ADDRESS: &str = "\
 Default address of the API, for 'run' and for the commands that connect to the daemon:
   systemd service, container  $RUNTIME_DIRECTORY/cluster-host.sock
   root                        /run/cluster-host/cluster-host.sock if that directory exists,
-                              otherwise /run/cluster-host.sock
+                              otherwise /run/cluster-host.sock (macOS: /var/run/cluster-host.sock)
   other users                 $XDG_RUNTIME_DIR/cluster-host.sock or /run/user/UID/cluster-host.sock,
                               without such a directory /tmp/cluster-host-UID.sock";
 

@@ -20,11 +20,10 @@ use cluster_sdk::{ExportKind, abi::PluginEntry};
 
 use crate::{
     config::{Config, PluginsConfig},
+    platform,
     status::plugin_list,
 };
 
-/// The running program, even if its file was replaced.
-const THIS_PROGRAM: &str = "/proc/self/exe";
 /// Plugins that are linked into this program.
 pub(super) static BUILTINS: OnceLock<Vec<&'static PluginEntry>> = OnceLock::new();
 
@@ -176,7 +175,7 @@ pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
         registry = registry.with_builtin(plugin)?;
     }
-    Ok(registry.with_plugin_process(Path::new(THIS_PROGRAM)))
+    Ok(registry.with_plugin_process(&platform::this_program()?))
 }
 
 impl DirectoryArgs {

@@ -4,7 +4,6 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc};
 
 use cluster_core::NodeName;
 use cluster_plugin::PluginRegistry;
-use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::JoinSet,
@@ -21,6 +20,7 @@ use crate::{
     config::{self, Diagnostic},
     host::{Host, HostBuilder, systemd::SystemdNotifier},
     net::Listener,
+    platform,
 };
 
 /// Runs the daemon until it receives a signal to stop.
@@ -31,12 +31,11 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
         return Exit::Usage.into();
     }
     // Plugin processes of the same user must not read the memory and the environment of the daemon.
-    if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
+    if let Err(error) = platform::protect_memory() {
         warn!(err = %error, "cannot protect the memory of cluster-host from other processes of this user");
     }
     // Each connection of the API, of a strategy and of a connector is an open file.
-    let files = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }) {
+    if let Err(error) = platform::raise_files_limit() {
         warn!(err = %error, "cannot raise the limit of open files");
     }
     let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {

@@ -2,17 +2,15 @@
 
 use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 
-use notify::{Config, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher as _};
+use notify::{Config, RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::{sync::watch, time::timeout};
+
+use crate::platform::FILE_CHANGES;
 
 /// Time without a change before the files are read, because files are written in many steps.
 const QUIET: Duration = Duration::from_millis(500);
 /// Longest delay while files keep changing.
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Events that mean a change. A write counts when the file is closed, so that a log in the same directory
-/// does not delay reloads.
-const CHANGES: EventKindMask =
-    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE);
 
 /// Watches a set of directories.
 pub(crate) struct FileWatcher {
@@ -24,7 +22,7 @@ impl FileWatcher {
     /// Starts to watch these directories.
     pub(crate) fn new(directories: &BTreeSet<PathBuf>) -> io::Result<Self> {
         let (sender, changes) = watch::channel(());
-        let config = Config::default().with_event_kinds(CHANGES);
+        let config = Config::default().with_event_kinds(FILE_CHANGES);
         // After an error, events may be lost, so an error counts as a change.
         let on_event = move |_event| sender.send_replace(());
         let mut watcher = RecommendedWatcher::new(on_event, config).map_err(io::Error::other)?;

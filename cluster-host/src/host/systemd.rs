@@ -10,10 +10,7 @@ use std::{
     ffi::OsString,
     fmt::Write as _,
     io,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::{ffi::OsStrExt as _, net::SocketAddr, net::UnixDatagram},
-    },
+    os::unix::{ffi::OsStrExt as _, net::SocketAddr, net::UnixDatagram},
     time::Duration,
 };
 
@@ -23,6 +20,7 @@ use tokio::{sync::watch, time::MissedTickBehavior};
 use tracing::warn;
 
 use super::HostHandle;
+use crate::platform;
 
 /// Minimum time between two status lines.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,7 +44,7 @@ impl SystemdNotifier {
             return Self::default();
         };
         let socket = match path.as_bytes() {
-            [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
+            [b'@', name @ ..] => platform::abstract_address(name),
             _ => SocketAddr::from_pathname(&path),
         };
         match socket {

@@ -27,6 +27,8 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
+use crate::platform;
+
 /// Limit of the addresses of a node that are tried.
 const ADDRESSES_MAX: usize = 8;
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(2);
@@ -317,14 +319,13 @@ fn is_to_itself(stream: &TcpStream) -> bool {
 }
 
 /// Makes the kernel end the connection if the other side does not answer for `dead_after`.
-///
-/// `TCP_USER_TIMEOUT` is the limit, and the keepalives make the other side answer.
 fn set_keepalive(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let idle = (dead_after / 3).max(KEEPALIVE_INTERVAL);
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(KEEPALIVE_INTERVAL);
     socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(dead_after))
+    let keepalives = dead_after.saturating_sub(idle).as_secs() / KEEPALIVE_INTERVAL.as_secs();
+    platform::limit_silence(&socket, dead_after, u32::try_from(keepalives).unwrap_or(u32::MAX).max(1))
 }
 
 /// Makes short connections until the node refuses one or does not answer, and returns the reason.

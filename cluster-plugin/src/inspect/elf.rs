@@ -7,25 +7,16 @@ mod contents;
 
 use std::ops::Range;
 
-use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
 use object::{
     NativeEndian, ReadRef,
     elf::{self, DynamicTag},
     read::elf::{Dyn as _, FileHeader as _, ProgramHeader as _, SectionHeader as _},
 };
 
-use super::{GlibcVersion, RejectReason};
-
-/// Plugin information in an ELF file.
-#[derive(Debug)]
-pub(super) struct PluginElf {
-    /// The exported symbol that makes the file a plugin.
-    pub(super) symbol: String,
-    /// Bytes at the symbol.
-    pub(super) handshake: [u8; HANDSHAKE_BYTES],
-    /// Newest version of glibc that the plugin needs.
-    pub(super) glibc_needed: Option<GlibcVersion>,
-}
+use super::{
+    GlibcVersion, RejectReason,
+    library::{PluginLibrary, check_inside, damaged, unreadable},
+};
 
 // `cluster-host` runs on 64-bit machines only.
 type Header = elf::FileHeader64<NativeEndian>;
@@ -59,7 +50,7 @@ const MACHINE: Option<elf::Machine> = if cfg!(target_arch = "x86_64") {
 };
 
 /// Reads and checks a plugin file.
-pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginElf, RejectReason> {
+pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectReason> {
     check_ident(data)?;
     let image = Image::parse(data)?;
     image.check_segments()?;
@@ -73,7 +64,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginElf, RejectReaso
     if image.has_text_relocations() {
         return Err(RejectReason::TextRelocations);
     }
-    Ok(PluginElf { handshake: image.handshake(address)?, symbol, glibc_needed: image.glibc_needed()? })
+    Ok(PluginLibrary { handshake: image.handshake(address)?, symbol, glibc_needed: image.glibc_needed()? })
 }
 
 /// Returns the newest `GLIBC_x.y` that a C library defines.
@@ -271,17 +262,4 @@ fn machine_name(machine: elf::Machine) -> String {
         elf::Machine(other) => return format!("processor {other}"),
     };
     name.to_owned()
-}
-
-fn check_inside(part: &'static str, start: u64, size: u64, bytes: u64) -> Result<(), RejectReason> {
-    let end = start.saturating_add(size);
-    if end > bytes { Err(RejectReason::CutOff { part, end, bytes }) } else { Ok(()) }
-}
-
-fn damaged(error: object::read::Error) -> RejectReason {
-    RejectReason::Damaged(error.to_string())
-}
-
-fn unreadable() -> RejectReason {
-    RejectReason::Unreadable(std::io::Error::other("reading the file failed"))
 }

@@ -8,7 +8,10 @@ use std::{
 use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR};
 
 use super::GlibcVersion;
-use crate::signature::{SignatureError, sign_command};
+use crate::{
+    platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE},
+    signature::{SignatureError, sign_command},
+};
 
 /// Limit of the size of a plugin file.
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -90,7 +93,7 @@ pub enum RejectReason {
         /// Size of the file.
         bytes: u64,
     },
-    /// The file is not an ELF file.
+    /// The file is neither an ELF file nor a Mach-O file.
     #[error("not a shared library: it starts with {0:?}")]
     NotElf(String),
     /// A part of the file is missing. Loading it would end the process with SIGBUS.
@@ -103,8 +106,8 @@ pub enum RejectReason {
         /// End of the file.
         bytes: u64,
     },
-    /// The ELF structures contradict each other.
-    #[error("damaged ELF file: {0}")]
+    /// The structures of the file contradict each other.
+    #[error("damaged library: {0}")]
     Damaged(String),
     /// The file was built for another word size.
     #[error("a {theirs}-bit library, but cluster-host has {} bits", u64::BITS)]
@@ -141,6 +144,12 @@ pub enum RejectReason {
     /// The plugin could load libraries from directories that are not checked.
     #[error("has its own library search path ({0:?})")]
     SearchPath(String),
+    /// The same for a plugin for macOS, which needs another fix.
+    #[error("has its own library search path ({0:?})")]
+    MachOSearchPath(String),
+    /// The file for macOS has no single handshake.
+    #[error("a universal file, with code for several processors")]
+    Universal,
     /// The dynamic loader would have to make the code writable.
     #[error("has relocations in its code (TEXTREL)")]
     TextRelocations,
@@ -173,7 +182,7 @@ pub enum RejectReason {
     #[error("needs features that this version of cluster-host does not have (bits {0:#x})")]
     FeaturesMissing(u32),
     /// The file could change between the check and the loading, because the kernel allows no sealed copy.
-    #[error("cannot be copied to protected memory (memfd_create): {0}")]
+    #[error("cannot be copied to {SEALED_COPY_PLACE}: {0}")]
     NoSealedCopy(#[source] std::io::Error),
     /// The lock file does not list the content.
     #[error("not approved yet: its content is not in the lock file")]
@@ -244,6 +253,10 @@ impl RejectReason {
             Self::SeveralPlugins(_) => "call export_plugin! once".to_owned(),
             Self::OtherAbi { .. } => "install the version of the plugin for this cluster-host".to_owned(),
             Self::SearchPath(_) => format!("run patchelf --remove-rpath {path}"),
+            Self::MachOSearchPath(_) => {
+                "link it without -rpath, and only to libraries with absolute paths".to_owned()
+            }
+            Self::Universal => "extract the code for this machine with lipo -thin".to_owned(),
             Self::TextRelocations => "build it as position-independent code".to_owned(),
             Self::GlibcTooOld { have, .. } => format!("build it on a system with glibc {have} or older"),
             Self::InvalidHandshake(_) => "build it with cluster-sdk's export_plugin!".to_owned(),
@@ -253,9 +266,7 @@ impl RejectReason {
             }
             Self::CpuFeaturesMissing(_) => "build it without target-cpu=native".to_owned(),
             Self::StaticProgram => STATIC_PROGRAM_HELP.to_owned(),
-            Self::NoSealedCopy(_) => {
-                "allow the system call memfd_create in the seccomp filter of cluster-host".to_owned()
-            }
+            Self::NoSealedCopy(_) => SEALED_COPY_HELP.to_owned(),
             Self::NotApproved { command } => format!("if you trust it, run {command}"),
             Self::Unsigned(_) => format!("if you trust it, run {}", sign_command(file)),
         })
@@ -277,10 +288,11 @@ impl RejectReason {
             Self::OtherClass { .. }
             | Self::OtherByteOrder
             | Self::OtherArchitecture { .. }
-            | Self::OtherTarget { .. } => "other_target",
+            | Self::OtherTarget { .. }
+            | Self::Universal => "other_target",
             Self::SeveralPlugins(_) => "several_plugins",
             Self::OtherAbi { .. } | Self::OtherInterface(_) => "other_abi",
-            Self::SearchPath(_) => "search_path",
+            Self::SearchPath(_) | Self::MachOSearchPath(_) => "search_path",
             Self::TextRelocations => "text_relocations",
             Self::GlibcTooOld { .. } => "glibc_too_old",
             Self::InvalidHandshake(_) => "invalid_handshake",

@@ -6,10 +6,11 @@ mod error;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod glibc_version;
+mod library;
+mod machine;
+mod macho;
 mod manifest;
 mod permissions;
-mod platform;
-mod sealed_copy;
 
 use std::{
     fmt,
@@ -20,12 +21,13 @@ use std::{
 };
 
 use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
-use object::ReadCache;
+use object::{ReadCache, ReadRef};
 use rustix::{
     fs::{AtFlags, Mode, OFlags, fstat, open, openat, statat},
     io::Errno,
 };
 
+use self::library::PluginLibrary;
 pub(crate) use self::{content_hash::read_chunks, error::STATIC_PROGRAM_HELP};
 pub use self::{
     content_hash::{ContentHash, NotAHash},
@@ -33,6 +35,7 @@ pub use self::{
     glibc_version::GlibcVersion,
     manifest::{ExportId, PluginManifest},
 };
+use crate::platform;
 
 /// A plugin file that may be loaded.
 #[derive(Debug, Clone)]
@@ -179,7 +182,13 @@ impl ProtectedDirectory {
 
     /// Checks a copy of the file that no process can change. The position of the returned copy is its beginning.
     pub(crate) fn inspect_sealed_copy(&self, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-        let mut copy = sealed_copy::copy(&self.open_file(path)?)?;
+        let copy = platform::sealed_copy(&self.open_file(path)?, PLUGIN_BYTES_MAX + 1);
+        let mut copy = copy.map_err(RejectReason::NoSealedCopy)?;
+        // The file can have grown since it was opened.
+        let bytes = copy.metadata().map_err(RejectReason::Unreadable)?.len();
+        if bytes > PLUGIN_BYTES_MAX {
+            return Err(RejectReason::TooLarge { bytes });
+        }
         let mut plugin = inspect_open_file(&copy, path)?;
         plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
         copy.rewind().map_err(RejectReason::Unreadable)?;
@@ -211,28 +220,34 @@ impl ProtectedDirectory {
 
 /// Checks an open file, or an open copy of a file. `path` is only used for the result.
 pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlugin, RejectReason> {
-    let elf = elf::read(&ReadCache::new(file))?;
-    let manifest = PluginManifest::parse(&elf.symbol, &elf.handshake)?;
-    check_platform(&manifest, elf.glibc_needed)?;
+    let (library, manifest) = inspect_content(&ReadCache::new(file))?;
     Ok(InspectedPlugin {
         path: path.to_owned(),
         manifest,
-        glibc_needed: elf.glibc_needed,
+        glibc_needed: library.glibc_needed,
         content: None,
         trust: TrustLevel::default(),
-        symbol: elf.symbol,
-        handshake: elf.handshake,
+        symbol: library.symbol,
+        handshake: library.handshake,
         file_id: FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?),
     })
 }
 
+/// Reads both formats on each system, so that the error for a plugin of another system names its target.
+fn inspect_content<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginManifest), RejectReason> {
+    let library = if macho::is_macho(data) { macho::read(data) } else { elf::read(data) }?;
+    let manifest = PluginManifest::parse(&library.symbol, &library.handshake)?;
+    check_platform(&manifest, library.glibc_needed)?;
+    Ok((library, manifest))
+}
+
 /// Checks that the plugin can run on this machine and in this program.
 fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>) -> Result<(), RejectReason> {
-    let ours = platform::target();
+    let ours = machine::target();
     if manifest.target != ours {
         return Err(RejectReason::OtherTarget { theirs: manifest.target.clone(), ours: ours.to_owned() });
     }
-    if let (Some(needed), Some(have)) = (glibc_needed, platform::glibc())
+    if let (Some(needed), Some(have)) = (glibc_needed, machine::glibc())
         && needed > have
     {
         return Err(RejectReason::GlibcTooOld { needed, have });
@@ -240,7 +255,7 @@ fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>)
     if manifest.features_needed != 0 {
         return Err(RejectReason::FeaturesMissing(manifest.features_needed));
     }
-    let missing = platform::missing_cpu_features(manifest.cpu_features);
+    let missing = machine::missing_cpu_features(manifest.cpu_features);
     if !missing.is_empty() {
         return Err(RejectReason::CpuFeaturesMissing(missing));
     }
@@ -291,4 +306,5 @@ impl fmt::Display for TrustLevel {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;

@@ -13,6 +13,7 @@ use rustix::{
 };
 
 use super::RejectReason;
+use crate::platform;
 
 /// Write permission for the group and for all other users.
 const WRITABLE: u32 = 0o022;
@@ -39,8 +40,9 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     if stat.st_uid != 0 && stat.st_uid != euid {
         return Err(RejectReason::OtherOwner { uid: stat.st_uid, euid });
     }
-    if stat.st_mode & WRITABLE != 0 {
-        return Err(RejectReason::Writable { mode: stat.st_mode & PERMISSIONS });
+    let mode = platform::mode(stat);
+    if mode & WRITABLE != 0 {
+        return Err(RejectReason::Writable { mode: mode & PERMISSIONS });
     }
     Ok(())
 }
@@ -62,9 +64,10 @@ fn check_ancestor(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Resul
     if uid != 0 && uid != euid && !(uid == OVERFLOW_UID && is_root_outside_namespace()) {
         return Err(RejectReason::DirectoryOfOtherOwner { directory: directory.to_owned(), uid, euid });
     }
+    let is_trusted_group =
+        || Some(metadata.gid()) == platform::ADMIN_GROUP || is_private_group(metadata, euid);
     // In a sticky directory, users cannot remove or rename the files of other users.
-    let is_protected =
-        mode & STICKY != 0 || is_private_group(metadata, euid) && mode & WRITABLE == GROUP_WRITABLE;
+    let is_protected = mode & STICKY != 0 || mode & WRITABLE == GROUP_WRITABLE && is_trusted_group();
     if mode & WRITABLE != 0 && !is_protected {
         return Err(RejectReason::WritableDirectory {
             directory: directory.to_owned(),

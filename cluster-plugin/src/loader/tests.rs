@@ -9,12 +9,14 @@ use crate::{
 };
 
 /// Returns how many parts of a file are mapped into this process.
+#[cfg(target_os = "linux")]
 fn mappings(path: &Path) -> usize {
     let maps = fs::read_to_string("/proc/self/maps").unwrap();
     maps.lines().filter(|line| line.ends_with(path.to_str().unwrap())).count()
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn loads_each_file_once() {
     let directory = protected_directory();
     let (one, two) = (directory.path().join("one.so"), directory.path().join("two.so"));
@@ -30,6 +32,20 @@ fn loads_each_file_once() {
     assert!(loaded.0 > 0 && loaded.1 > 0);
     load("one");
     assert_eq!((mappings(&one), mappings(&two)), loaded);
+}
+
+#[test]
+fn loads_the_checked_content_from_a_private_copy_and_removes_the_copy() {
+    let directory = protected_directory();
+    let path = directory.path().join("a.dylib");
+    write(&path, &plugin());
+    let (file, checked) = inspect::open_sealed_copy(&path).unwrap();
+    write(&path, b"changed after the check");
+    let entry = find_entry(open_copy(&file, &checked).unwrap(), &checked).unwrap();
+    let exports = LoadedPlugin::from_entry(entry).unwrap().describe().unwrap();
+    assert!(exports.iter().any(|export| export.name == "fixed"));
+    #[cfg(target_os = "linux")]
+    assert!(mappings("/plugin (deleted)".as_ref()) > 0);
 }
 
 #[test]
@@ -55,5 +71,6 @@ fn does_not_load_a_plugin_whose_panics_abort() {
     let error = load(registry.find(ExportKind::Strategy, "fixed").unwrap()).unwrap_err();
     let LoadError::Rejected(rejected) = error else { panic!("{error}") };
     assert!(matches!(rejected.reason, RejectReason::PanicAborts));
+    #[cfg(target_os = "linux")]
     assert_eq!(mappings(&path), 0);
 }

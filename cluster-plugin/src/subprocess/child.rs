@@ -4,7 +4,7 @@ use std::{
     fs::File,
     io::{self, IoSliceMut, Read as _},
     mem::MaybeUninit,
-    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    os::unix::net::UnixStream,
     process::ExitCode,
     sync::Arc,
     thread,
@@ -21,10 +21,8 @@ use cluster_sdk::{
 };
 use rustix::{
     cmsg_space,
-    event::{PollFd, PollFlags, poll},
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg},
     process::{Signal, getpid, kill_process, kill_process_group},
-    thread::set_name,
 };
 use serde::de::DeserializeOwned;
 
@@ -38,6 +36,7 @@ use super::{
 use crate::{
     inspect::{RejectedPlugin, inspect_open_file},
     loader::load_open_file,
+    platform,
 };
 
 /// Stack of the thread that waits for the end of `cluster-host`.
@@ -65,10 +64,9 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
     let mut socket = inherited_fds::take_socket()?;
     let mut frames = FrameReader::new(TO_PLUGIN_BYTES_MAX);
     let (init, file) = receive_init(&socket, &mut frames)?;
-    set_name(c"cluster-plugin")?;
-    // All processes of a plugin get the same open file, which has only one position. Opening it again creates another
-    // one.
-    let file = file.map(|file| File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))).transpose()?;
+    // All processes of a plugin get the same open file, which has only one position. The received descriptor is closed
+    // here, so no command of the plugin inherits it.
+    let file = file.map(|file| platform::reopen(&file)).transpose()?;
     sandbox::enter(&init, file.as_ref())?;
     let watched = socket.try_clone()?;
     thread::Builder::new().stack_size(WATCHER_STACK_BYTES).spawn(move || exit_with_host(&watched))?;
@@ -103,7 +101,7 @@ fn receive_init(socket: &UnixStream, frames: &mut FrameReader) -> io::Result<(In
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         let mut buffer = [0; READ_BYTES];
         let received =
-            recvmsg(socket, &mut [IoSliceMut::new(&mut buffer)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
+            recvmsg(socket, &mut [IoSliceMut::new(&mut buffer)], &mut ancillary, RecvFlags::empty())?;
         for message in ancillary.drain() {
             if let RecvAncillaryMessage::ScmRights(descriptors) = message {
                 file = descriptors.map(File::from).last().or(file);
@@ -142,14 +140,8 @@ fn load(
 /// Ends this process when `cluster-host` closes the socket or ends. This has a thread of its own, because the main
 /// thread can be blocked by the plugin.
 fn exit_with_host(socket: &UnixStream) {
-    loop {
-        let mut polled = [PollFd::new(socket, PollFlags::RDHUP)];
-        let ready = poll(&mut polled, None);
-        let closed = PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR;
-        if ready.is_ok() && polled.iter().any(|polled| polled.revents().intersects(closed)) {
-            exit();
-        }
-    }
+    platform::wait_until_closed(socket);
+    exit();
 }
 
 /// Kills this process and all processes that the plugin started. A normal exit would run code of the plugin.

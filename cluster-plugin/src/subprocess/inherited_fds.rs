@@ -15,6 +15,8 @@ use std::{
 
 use rustix::{fs as file, io::fcntl_dupfd_cloexec, stdio};
 
+use crate::platform::DESCRIPTORS;
+
 /// The descriptor of the socket after [`take_socket`]. Plugins do not use it by accident.
 const SOCKET: RawFd = 3;
 
@@ -22,13 +24,13 @@ const SOCKET: RawFd = 3;
 /// which becomes `/dev/null`. Call this first, while there is only one thread.
 pub(super) fn take_socket() -> io::Result<UnixStream> {
     let mut inherited = Vec::new();
-    for entry in fs::read_dir("/proc/self/fd")? {
+    for entry in fs::read_dir(DESCRIPTORS)? {
         let number = entry?.file_name().to_str().and_then(|name| name.parse::<RawFd>().ok());
         inherited.extend(number.filter(|number| *number >= SOCKET));
     }
     for number in inherited {
-        // The descriptor of the directory itself is in the list, and is already closed.
-        if fs::exists(format!("/proc/self/fd/{number}"))? {
+        // The descriptor of the directory itself is in the list, and is already closed. For it, macOS returns an error.
+        if fs::exists(format!("{DESCRIPTORS}/{number}")).unwrap_or(false) {
             // SAFETY: the descriptor is open, and no code of this process uses it, because the process has only just
             // started.
             drop(unsafe { OwnedFd::from_raw_fd(number) });
@@ -37,7 +39,7 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
     let socket = fcntl_dupfd_cloexec(stdio::stdin(), SOCKET)?;
     let null = file::open("/dev/null", file::OFlags::RDWR | file::OFlags::CLOEXEC, file::Mode::empty())?;
     stdio::dup2_stdin(&null)?;
-    rustix::net::sockopt::socket_domain(&socket).map_err(|_not_a_socket| {
+    rustix::net::sockopt::socket_type(&socket).map_err(|_not_a_socket| {
         io::Error::other("this command is internal: cluster-host runs it to start a plugin")
     })?;
     Ok(socket.into())

@@ -21,7 +21,6 @@ use cluster_sdk::{
 use rustix::{
     cmsg_space,
     net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
-    pipe::{PipeFlags, pipe_with},
 };
 use serde_json::Value;
 
@@ -30,7 +29,7 @@ use super::{
     frame::to_frame,
     instance::ProcessInstance,
     message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
-    one_shot, open_plugin_file, sandbox,
+    one_shot, open_plugin_file,
     session::Session,
     user::User,
 };
@@ -38,6 +37,7 @@ use crate::{
     error::LoadError,
     handle::{InstanceHandle, Plugin},
     isolation::ProcessConfig,
+    platform,
     source::Source,
 };
 
@@ -123,8 +123,7 @@ impl Launcher {
             ancillary.push(SendAncillaryMessage::ScmRights(file));
         }
         // There is no reader yet, so waiting for space in the socket would never end.
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        let sent = sendmsg(socket, &[IoSlice::new(&frame)], &mut ancillary, flags)?;
+        let sent = sendmsg(socket, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::DONTWAIT)?;
         if sent == frame.len() {
             Ok(())
         } else {
@@ -137,16 +136,16 @@ impl Launcher {
         start: &InstanceArgs,
         host: Arc<dyn HostCallbacks>,
     ) -> io::Result<ProcessInstance> {
-        sandbox::warn_without_landlock();
+        platform::warn_if_unconfined();
         let (mut command, socket) = self.command(&start.topology)?;
-        let (output, written) = pipe_with(PipeFlags::CLOEXEC)?;
+        let (output, written) = io::pipe()?;
         command.stdout(Stdio::from(written.try_clone()?)).stderr(Stdio::from(written));
         let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixStream::from_std(socket)?;
         let receiver = Arc::new(CallDecoder::new(host));
         let hang_after = self.process.hang_after.get();
-        let mut session = Session::new(process, socket, output, Arc::clone(&receiver), hang_after)?;
+        let mut session = Session::new(process, socket, output.into(), Arc::clone(&receiver), hang_after)?;
         session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / HEARTBEATS))));
         Ok(ProcessInstance::new(session, receiver))
     }

@@ -50,9 +50,10 @@ fn exchange(
     message: &ToPlugin<'_>,
 ) -> Result<Result<Vec<u8>, PluginError>, OneShotError> {
     let (mut command, mut socket) = prepared?;
+    // macOS refuses the option once the other end is closed.
+    socket.set_read_timeout(Some(RESPONSE_WITHIN))?;
     let process = OneShotProcess::new(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
     drop(command);
-    socket.set_read_timeout(Some(RESPONSE_WITHIN))?;
     // If the process has already ended, the read that follows finds it out.
     socket.write_all(&to_frame(message)).unwrap_or_default();
     let mut frames = FrameReader::new(TO_HOST_BYTES_MAX);

@@ -144,4 +144,5 @@ fn unreadable(path: &Path, error: std::io::Error) -> LockFileError {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;

@@ -12,16 +12,15 @@ use std::{
 
 use cluster_sdk::Result;
 use notify::{
-    Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher as _,
+    Config, Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher as _,
     event::{ModifyKind, RenameMode},
 };
 use tokio::sync::watch;
 
+use crate::platform::{FILE_CHANGES, WATCHES_ANCESTORS};
+
 /// Maximum number of symbolic links that are followed, as in Linux.
 const LINKS_MAX: usize = 40;
-/// Events that mean a change. A write counts when the file is closed.
-const CHANGES: EventKindMask =
-    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE);
 
 /// Watcher of one path. Create another one after each change, as links may have changed.
 #[derive(Debug)]
@@ -43,15 +42,17 @@ impl FileWatcher {
     /// Starts to watch. Returns an error if the system forbids it or has no watches left.
     pub(super) fn new(path: &Path) -> notify::Result<Self> {
         let entries = entries(path);
+        let watched = entries.iter().filter(|entry| WATCHES_ANCESTORS || !entry.is_dir());
         let directories: BTreeSet<_> =
-            entries.iter().filter_map(|entry| entry.parent()).map(Path::to_owned).collect();
+            watched.filter_map(|entry| entry.parent()).map(Path::to_owned).collect();
         let (sender, strongest) = watch::channel(None);
         let on_event = move |event| {
             if let Some(change) = change(event, &entries) {
                 sender.send_modify(|strongest| *strongest = (*strongest).max(Some(change)));
             }
         };
-        let mut watcher = RecommendedWatcher::new(on_event, Config::default().with_event_kinds(CHANGES))?;
+        let mut watcher =
+            RecommendedWatcher::new(on_event, Config::default().with_event_kinds(FILE_CHANGES))?;
         for directory in &directories {
             watcher.watch(directory, RecursiveMode::NonRecursive)?;
         }

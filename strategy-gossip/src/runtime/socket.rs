@@ -10,7 +10,7 @@ use cluster_sdk::Reason;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use tokio::{io::Interest, net::UdpSocket};
 
-use crate::config::Config;
+use crate::{config::Config, platform};
 
 /// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its settings
 /// allow.
@@ -50,9 +50,7 @@ impl OpenSocket {
             |source| error("open a UDP socket", source, |_| "check the limits on open files and sockets");
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).map_err(failed)?;
         socket.set_nonblocking(true).map_err(failed)?;
-        // Several nodes on one machine share the port, and each of them receives multicast and broadcast. With
-        // SO_REUSEPORT, the sockets of libcluster could not use the same port.
-        socket.set_reuse_address(true).map_err(failed)?;
+        platform::share_port(&socket).map_err(failed)?;
         socket.set_broadcast(true).map_err(failed)?;
         if let Err(err) = socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES) {
             tracing::debug!(%err, "receive buffer keeps its size");
@@ -108,9 +106,7 @@ fn join(socket: &Socket, config: &Config) -> Result<(), SocketError> {
     socket
         .set_multicast_ttl_v4(u32::from(config.multicast_ttl))
         .map_err(failed(at(format_args!("set multicast_ttl {}", config.multicast_ttl))))?;
-    // Otherwise, Linux delivers the datagrams of all groups that other programs have joined.
-    #[cfg(target_os = "linux")]
-    socket.set_multicast_all_v4(false).map_err(failed(at(format_args!("exclude other groups"))))?;
+    platform::exclude_other_groups(socket).map_err(failed(at(format_args!("exclude other groups"))))?;
     if config.multicast_if.is_some() {
         socket.set_multicast_if_v4(&interface).map_err(failed(at(format_args!("send multicast"))))?;
     }

@@ -2,11 +2,8 @@
 
 use std::{
     collections::HashSet,
-    fs,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
+    fs, io,
+    os::fd::OwnedFd,
     process,
     sync::{Mutex, PoisonError},
 };
@@ -21,7 +18,7 @@ struct Ports {
     next: u16,
     end: u16,
     /// One socket for each block of ports. The kernel closes the sockets when the process ends.
-    reservations: Vec<UnixDatagram>,
+    reservations: Vec<OwnedFd>,
 }
 
 static PORTS: Mutex<Ports> = Mutex::new(Ports { next: 0, end: 0, reservations: Vec::new() });
@@ -64,18 +61,30 @@ fn used_ports() -> HashSet<u16> {
     ["tcp", "tcp6", "udp", "udp6"].map(read).concat().lines().filter_map(local_port).collect()
 }
 
-/// Reserves a block of ports, so that other test processes do not use it. The reservation is an abstract socket: it
-/// has a single owner, and like a port, it belongs to a network namespace.
-fn reserve() -> (u16, UnixDatagram) {
+/// Reserves a block of ports, so that other test processes do not use it.
+fn reserve() -> (u16, OwnedFd) {
     // Test processes that run one after another begin at different blocks.
     let begin = process::id() % u32::from(BLOCKS);
     let blocks = (0..BLOCKS).map(|block| (block + u16::try_from(begin).unwrap_or_default()) % BLOCKS);
-    let mut reserved = blocks.filter_map(|block| {
-        let name = format!("libcluster-rs-test-ports-{block}");
-        let address = SocketAddr::from_abstract_name(name).expect("the name is short");
-        Some((block, UnixDatagram::bind_addr(&address).ok()?))
-    });
+    let mut reserved = blocks.filter_map(|block| Some((block, reservation(block).ok()?)));
     reserved.next().expect("no block of ports is free")
+}
+
+/// Binds an abstract socket: it has a single owner, and like a port, it belongs to a network namespace.
+#[cfg(target_os = "linux")]
+fn reservation(block: u16) -> io::Result<OwnedFd> {
+    use std::os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    };
+    let address = SocketAddr::from_abstract_name(format!("libcluster-rs-test-ports-{block}"))?;
+    Ok(UnixDatagram::bind_addr(&address)?.into())
+}
+
+/// Binds one of the ports below the first block.
+#[cfg(not(target_os = "linux"))]
+fn reservation(block: u16) -> io::Result<OwnedFd> {
+    Ok(std::net::UdpSocket::bind(("127.0.0.1", FIRST - BLOCKS + block))?.into())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 mod exposition;
 mod topology_view;
 
-use std::{collections::BTreeMap, fs, sync::atomic::Ordering::Relaxed, time::SystemTime};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
 use cluster_core::{Health, MemberState, MissingCause, MissingNode, Snapshot};
@@ -20,6 +20,7 @@ use self::{
     topology_view::{StateCounts, TopologyGauges},
 };
 use super::Backend;
+use crate::platform::resident_bytes;
 use crate::state::StateHealth;
 
 /// Content type of [`exposition`].
@@ -331,14 +332,6 @@ fn flag(is_so: bool) -> f64 {
 
 fn seconds(time: SystemTime) -> f64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64()
-}
-
-/// Returns the resident memory, if the system reports it.
-fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kilobytes.checked_mul(1_024)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use cluster_core::{MemberState, MemberTopology, membership::Dials};
 use expect_test::expect_file;

@@ -51,7 +51,9 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
         Some(PluginFile { result: Err(refusal), .. }) => {
             (("rejected", without_path(refusal)), Exit::Negative)
         }
-        None => (("rejected", "the name of the file does not end with .so".to_owned()), Exit::Negative),
+        None => {
+            (("rejected", "the name of the file does not end with .so or .dylib".to_owned()), Exit::Negative)
+        }
     };
     line(state.0, &state.1)?;
     Ok(exit.into())

@@ -4,6 +4,7 @@ mod name;
 mod sdk;
 
 use std::{
+    env::consts::DLL_SUFFIX,
     fs::{self, DirBuilder, File},
     io::{self, Write},
     os::unix::fs::DirBuilderExt as _,
@@ -130,14 +131,14 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let manifest = if checkout.is_some() { format!("{CARGO}\n[workspace]\n") } else { CARGO.to_owned() };
     let sdk = args.sdk.clone().or(checkout).unwrap_or_else(Sdk::of_this_version);
     let library = crate_name.replace('-', "_");
-    let file = format!("lib{library}.so");
+    let file = format!("lib{library}{DLL_SUFFIX}");
     let attempt = match kind.config {
         Some(config) => format!("cluster-host discover {} --plugins plugins --config '{config}'", args.name),
         None => format!("cluster-host strategies {} --plugins plugins", args.name),
     };
     let values = [
         ("@CRATE@", crate_name.as_str()),
-        ("@LIB@", &library),
+        ("@FILE@", &file),
         ("@WORD@", kind.word),
         ("@WHAT@", kind.what),
         ("@TRY@", &attempt),
@@ -165,7 +166,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let shown = directory.display();
     writeln!(out, "{shown}: a {} {}, ready to build. Next:", kind.word, args.name)?;
     writeln!(out, "  cd {shown} && cargo test && cargo build")?;
-    writeln!(out, "  install -D -m 644 target/debug/{file} plugins/{file}")?;
+    writeln!(out, "  install -d plugins && install -m 644 target/debug/{file} plugins/")?;
     writeln!(out, "  {attempt}")?;
     if let Sdk::Version(version) = sdk {
         writeln!(

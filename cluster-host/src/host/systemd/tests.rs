@@ -90,7 +90,7 @@ fn ignores_an_invalid_address_and_a_watchdog_of_zero() {
 #[tokio::test]
 async fn sends_to_an_abstract_socket_address() {
     let name = format!("cluster-host-test-{}", std::process::id());
-    let address = SocketAddr::from_abstract_name(name.as_bytes()).unwrap();
+    let address = platform::abstract_address(name.as_bytes()).unwrap();
     let socket = UnixDatagram::bind_addr(&address).unwrap();
     socket.set_nonblocking(true).unwrap();
     let socket = tokio::net::UnixDatagram::from_std(socket).unwrap();

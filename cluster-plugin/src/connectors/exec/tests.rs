@@ -118,7 +118,8 @@ fn a_command_ends_with_its_deadline_or_when_it_is_cancelled() {
 
 fn wait_until_ended(pid: &Path) {
     let pid = fs::read_to_string(pid).unwrap();
-    wait_until(|| !Path::new(&format!("/proc/{}", pid.trim())).exists());
+    let pid = rustix::process::Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
+    wait_until(|| rustix::process::test_kill_process(pid).is_err());
 }
 
 fn wait_until(condition: impl Fn() -> bool) {

@@ -9,7 +9,6 @@ use cluster_sdk::{
     testing::{TestHost, WAIT_MAX},
 };
 use serde_json::json;
-use socket2::SockFilter;
 use test_support::free_port;
 
 use super::*;
@@ -135,6 +134,7 @@ fn disconnect_closes_one_connection_and_stop_closes_all() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 #[ignore = "needs root, net_admin"]
 fn a_silent_node_is_disconnected_after_dead_after() {
     /// A socket filter with only this instruction drops all packets.
@@ -145,7 +145,7 @@ fn a_silent_node_is_disconnected_after_dead_after() {
     let app = node("app@127.0.0.1");
     assert_eq!(connect(&host, &app), OperationOutcome::Done);
     let stream = service.accept();
-    SockRef::from(&stream).attach_filter(&[SockFilter::new(RETURN, 0, 0, 0)]).unwrap();
+    SockRef::from(&stream).attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)]).unwrap();
     let change = host.next_connection_change().unwrap();
     let reason = format!("127.0.0.1:{}: no answer to keepalives", service.port());
     assert_eq!((change.up, change.reason), (false, Some(reason.into())));
@@ -159,6 +159,7 @@ async fn keepalives_fit_into_dead_after() {
         set_keepalive(&stream, Duration::from_secs(dead_after)).unwrap();
         let socket = SockRef::from(&stream);
         assert!(socket.keepalive().unwrap());
+        #[cfg(target_os = "linux")]
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(Duration::from_secs(dead_after)));
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(idle));
         assert_eq!(socket.tcp_keepalive_interval().unwrap(), Duration::from_secs(1));

@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 
-use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, SYMBOL_PREFIX, SYMBOL_PREFIX_ANY_MAJOR};
+use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
 use object::{
     ReadRef, elf,
     read::elf::{Rel as _, Rela as _, SectionHeader as _, Sym as _},
 };
 
 use super::{Image, damaged, unreadable};
-use crate::inspect::{GlibcVersion, RejectReason};
+use crate::inspect::{GlibcVersion, RejectReason, library::PluginSymbols};
 
 /// Maximum number of library versions that a plugin needs. A damaged file can repeat each entry 65,535 times.
 const VERSIONS_MAX: usize = 1024;
@@ -18,30 +18,15 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns the symbol that makes the library a plugin, and its address.
     pub(super) fn plugin_symbol(&self) -> Result<(String, u64), RejectReason> {
         let table = self.sections.symbols(self.endian, self.data, elf::SHT_DYNSYM).map_err(damaged)?;
-        let mut plugins = Vec::new();
-        let mut other_abi = None;
+        let mut symbols = PluginSymbols::default();
         for symbol in table.iter() {
             if symbol.is_undefined(self.endian) || symbol.is_local() {
                 continue;
             }
             let name = table.symbol_name(self.endian, symbol).map_err(damaged)?;
-            let Ok(name) = str::from_utf8(name) else { continue };
-            if name.starts_with(SYMBOL_PREFIX) {
-                plugins.push((name.to_owned(), symbol.st_value(self.endian)));
-            } else if let Some(rest) = name.strip_prefix(SYMBOL_PREFIX_ANY_MAJOR) {
-                other_abi = other_abi.or_else(|| rest.split_once("__"));
-            }
+            symbols.add(name, symbol.st_value(self.endian));
         }
-        match (plugins.pop(), plugins.is_empty(), other_abi) {
-            (Some(only), true, _) => Ok(only),
-            (Some(last), false, _) => Err(RejectReason::SeveralPlugins(
-                plugins.into_iter().chain([last]).map(|(name, _)| name).collect(),
-            )),
-            (None, _, Some((major, plugin))) => {
-                Err(RejectReason::OtherAbi { plugin: plugin.to_owned(), major: major.to_owned() })
-            }
-            (None, _, None) => Err(RejectReason::NotPlugin),
-        }
+        symbols.into_only()
     }
 
     /// Returns the directories where the dynamic loader would look for the libraries of the plugin first.

@@ -57,7 +57,13 @@ fn has_cpu_feature(name: &str) -> bool {
     }
 }
 
-#[cfg(not(any(target_arch = "x86", target_arch = "x86_64")))]
+// Rust enables `aes` in all builds for the processors of Apple.
+#[cfg(target_arch = "aarch64")]
+fn has_cpu_feature(name: &str) -> bool {
+    name == "aes" && std::arch::is_aarch64_feature_detected!("aes")
+}
+
+#[cfg(not(any(target_arch = "x86", target_arch = "x86_64", target_arch = "aarch64")))]
 fn has_cpu_feature(_name: &str) -> bool {
     false
 }

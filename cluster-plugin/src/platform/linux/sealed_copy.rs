@@ -14,21 +14,15 @@ use rustix::{
     io::Errno,
 };
 
-use super::{PLUGIN_BYTES_MAX, RejectReason};
-
 /// Maximum number of attempts to seal a copy. While a page of the copy is in use, the kernel waits 150 ms in each.
 const SEAL_ATTEMPTS_MAX: u32 = 20;
 
-/// Returns a sealed copy. Its position is its end.
-pub(super) fn copy(mut file: &File) -> Result<File, RejectReason> {
-    let mut copy: File = memfd().map_err(|error| RejectReason::NoSealedCopy(error.into()))?.into();
-    file.rewind().map_err(RejectReason::Unreadable)?;
-    let bytes =
-        io::copy(&mut file.take(PLUGIN_BYTES_MAX + 1), &mut copy).map_err(RejectReason::Unreadable)?;
-    if bytes > PLUGIN_BYTES_MAX {
-        return Err(RejectReason::TooLarge { bytes });
-    }
-    seal(&copy).map_err(|error| RejectReason::NoSealedCopy(error.into()))?;
+/// Returns a copy of at most `bytes_max` bytes that no process can change.
+pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
+    let mut copy: File = memfd()?.into();
+    file.rewind()?;
+    io::copy(&mut file.take(bytes_max), &mut copy)?;
+    seal(&copy)?;
     Ok(copy)
 }
 
@@ -98,7 +92,7 @@ mod tests {
         let bytes: Vec<u8> = (0..200_017).map(|index| u8::try_from(index % 251).unwrap()).collect();
         let mut original = tempfile::tempfile().unwrap();
         original.write_all(&bytes).unwrap();
-        let mut sealed = copy(&original).unwrap();
+        let mut sealed = sealed_copy(&original, u64::MAX).unwrap();
         assert!(content(&sealed) == bytes);
 
         original.write_all_at(b"changed", 0).unwrap();

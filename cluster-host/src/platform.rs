@@ -1,0 +1,77 @@
+//! Differences between Linux and macOS.
+
+use std::{env, fs, io, os::unix::net::SocketAddr, path::PathBuf};
+
+use notify::EventKindMask;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+const IS_LINUX: bool = cfg!(target_os = "linux");
+/// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this one.
+const MACOS_FILES_MAX: u64 = 10_240;
+
+/// Events that mean a change of a file. On Linux, a write counts when the file is closed, so that a log in the same
+/// directory does not delay reloads. macOS does not report that a file is closed.
+pub(crate) const FILE_CHANGES: EventKindMask = if IS_LINUX {
+    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE)
+} else {
+    EventKindMask::CORE
+};
+
+/// Returns the path of the running program. On Linux, it stays valid if the file is replaced.
+pub(crate) fn this_program() -> io::Result<PathBuf> {
+    if IS_LINUX { Ok("/proc/self/exe".into()) } else { env::current_exe()?.canonicalize() }
+}
+
+/// Hides the memory of this process from other processes of its user. macOS does that by default.
+pub(crate) fn protect_memory() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
+    Ok(())
+}
+
+/// Raises the limit of open files as far as the system allows.
+pub(crate) fn raise_files_limit() -> io::Result<()> {
+    let files = getrlimit(Resource::Nofile);
+    let current = if IS_LINUX { files.maximum } else { macos_files_limit(files) };
+    Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
+}
+
+/// Returns the resident memory, if the system reports it in a file. macOS does not.
+#[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only a metric uses it"))]
+pub(crate) fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    kilobytes.checked_mul(1_024)
+}
+
+/// Returns the address of a Unix socket without a file.
+#[cfg(target_os = "linux")]
+pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
+    use std::os::linux::net::SocketAddrExt as _;
+    SocketAddr::from_abstract_name(name)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
+}
+
+/// Returns the new soft limit. `None` is infinite.
+fn macos_files_limit(files: Rlimit) -> Option<u64> {
+    let allowed = files.maximum.unwrap_or(u64::MAX).min(MACOS_FILES_MAX);
+    files.current.map(|current| current.max(allowed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_open_files_on_macos_is_finite_and_never_lowered() {
+        let limit = |current, maximum| macos_files_limit(Rlimit { current, maximum });
+        assert_eq!(limit(Some(256), None), Some(10_240));
+        assert_eq!(limit(Some(256), Some(4_096)), Some(4_096));
+        assert_eq!(limit(Some(65_536), None), Some(65_536));
+    }
+}

@@ -1,0 +1,70 @@
+//! The parts of a shared library that are the same in ELF and in Mach-O.
+
+use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, SYMBOL_PREFIX, SYMBOL_PREFIX_ANY_MAJOR};
+
+use super::{GlibcVersion, RejectReason};
+
+/// Plugin information in a shared library.
+#[derive(Debug)]
+pub(super) struct PluginLibrary {
+    /// The exported symbol that makes the file a plugin.
+    pub(super) symbol: String,
+    /// Bytes at the symbol.
+    pub(super) handshake: [u8; HANDSHAKE_BYTES],
+    /// Newest version of glibc that the plugin needs.
+    pub(super) glibc_needed: Option<GlibcVersion>,
+}
+
+/// The exported symbols of a library that belong to plugins.
+#[derive(Debug, Default)]
+pub(super) struct PluginSymbols<'d> {
+    /// Names and addresses for this major version of the ABI.
+    plugins: Vec<(&'d str, u64)>,
+    /// Major version and name of the first other plugin.
+    other_abi: Option<(&'d str, &'d str)>,
+}
+
+impl<'d> PluginSymbols<'d> {
+    /// Adds an exported symbol if it belongs to a plugin.
+    pub(super) fn add(&mut self, name: &'d [u8], address: u64) {
+        let Ok(name) = str::from_utf8(name) else { return };
+        if name.starts_with(SYMBOL_PREFIX) {
+            self.plugins.push((name, address));
+        } else if let Some(rest) = name.strip_prefix(SYMBOL_PREFIX_ANY_MAJOR) {
+            self.other_abi = self.other_abi.or_else(|| rest.split_once("__"));
+        }
+    }
+
+    /// Returns the symbol that makes the library a plugin, and its address.
+    pub(super) fn into_only(self) -> Result<(String, u64), RejectReason> {
+        match (self.plugins.as_slice(), self.other_abi) {
+            ([(name, address)], _) => Ok(((*name).to_owned(), *address)),
+            ([], Some((major, plugin))) => {
+                Err(RejectReason::OtherAbi { plugin: plugin.to_owned(), major: major.to_owned() })
+            }
+            ([], None) => Err(RejectReason::NotPlugin),
+            (several, _) => Err(RejectReason::SeveralPlugins(
+                several.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            )),
+        }
+    }
+}
+
+/// Checks that a part of a file ends before the file does.
+pub(super) fn check_inside(
+    part: &'static str,
+    start: u64,
+    size: u64,
+    bytes: u64,
+) -> Result<(), RejectReason> {
+    let end = start.saturating_add(size);
+    if end > bytes { Err(RejectReason::CutOff { part, end, bytes }) } else { Ok(()) }
+}
+
+pub(super) fn damaged(error: object::read::Error) -> RejectReason {
+    RejectReason::Damaged(error.to_string())
+}
+
+pub(super) fn unreadable() -> RejectReason {
+    RejectReason::Unreadable(std::io::Error::other("reading the file failed"))
+}

@@ -1,0 +1,148 @@
+//! Limits the files of a plugin process with Landlock.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    sync::Once,
+};
+
+use landlock::{
+    ABI, Access as _, AccessFs, BitFlags, CompatLevel, Compatible as _, PathBeneath, PathFd, Ruleset,
+    RulesetAttr as _, RulesetCreated, RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope,
+};
+use rustix::thread::{set_name, set_no_new_privs};
+use tracing::warn;
+
+/// The newest version of Landlock whose restrictions are used. Older kernels apply those that they know.
+const LANDLOCK: ABI = ABI::V9;
+
+/// Files and directories that every program needs: libraries, programs, settings, certificates, and information about
+/// the system. Of `/proc`, only the own process is included, because others have secrets in their environment.
+const SYSTEM_PATHS: [&str; 19] = [
+    "/usr",
+    "/lib",
+    "/lib32",
+    "/lib64",
+    "/bin",
+    "/sbin",
+    "/nix/store",
+    "/etc",
+    "/dev/random",
+    "/dev/urandom",
+    "/proc/self",
+    "/proc/sys",
+    "/proc/cpuinfo",
+    "/proc/meminfo",
+    "/proc/stat",
+    "/sys/fs/cgroup",
+    "/sys/devices/system/cpu",
+    "/run/secrets/kubernetes.io",
+    "/run/secrets/eks.amazonaws.com",
+];
+
+/// Restricts this process, which must have only one thread. Kernels without Landlock do not restrict the access to
+/// files.
+pub(crate) fn confine(read: &[PathBuf], write: &[PathBuf], plugin: Option<&File>) -> io::Result<()> {
+    // Otherwise `top` would show the name `exe`.
+    set_name(c"cluster-plugin")?;
+    set_no_new_privs(true)?;
+    restrict_files(read, write, plugin).map(drop).map_err(io::Error::other)
+}
+
+fn restrict_files(
+    readable: &[PathBuf],
+    writable: &[PathBuf],
+    plugin: Option<&File>,
+) -> Result<RulesetStatus, RulesetError> {
+    let (read, write) = (AccessFs::from_read(LANDLOCK), AccessFs::from_all(LANDLOCK));
+    let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
+    let system = SYSTEM_PATHS.into_iter().map(PathBuf::from).chain(resolver_directory());
+    let mut ruleset = allow(ruleset, system, read)?;
+    ruleset = allow(ruleset, readable.iter().cloned(), read)?;
+    ruleset = allow(ruleset, writable.iter().cloned(), write)?;
+    ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
+    if let Some(plugin) = plugin {
+        // The dynamic loader opens the file again by its descriptor. For a sealed copy there can be no rule, because it
+        // is in no file system, and it needs none.
+        let rule = PathBeneath::new(plugin, AccessFs::ReadFile);
+        if let Ok(Ok(allowed)) = ruleset.try_clone().map(|copy| copy.add_rule(rule)) {
+            ruleset = allowed;
+        }
+    }
+    ruleset.restrict_self().map(|restricted| restricted.ruleset)
+}
+
+/// Allows the access to paths. Missing paths are skipped.
+fn allow(
+    mut ruleset: RulesetCreated,
+    paths: impl Iterator<Item = PathBuf>,
+    access: BitFlags<AccessFs>,
+) -> Result<RulesetCreated, RulesetError> {
+    for path in paths {
+        if let Ok(path) = PathFd::new(&path) {
+            ruleset = ruleset.add_rule(PathBeneath::new(path, access))?;
+        }
+    }
+    Ok(ruleset)
+}
+
+/// Returns the directory of the real `resolv.conf`. The directory is allowed, because programs replace the file.
+fn resolver_directory() -> Option<PathBuf> {
+    fs::canonicalize("/etc/resolv.conf").ok()?.parent().map(Path::to_owned)
+}
+
+fn has_landlock() -> bool {
+    let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+    ruleset.handle_access(AccessFs::Execute).and_then(Ruleset::create).is_ok()
+}
+
+/// Logs once if [`confine`] cannot restrict the access to files.
+pub(crate) fn warn_if_unconfined() {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
+        if !has_landlock() {
+            warn!(
+                help = "use a kernel with Landlock, and allow the system calls landlock_*",
+                "Landlock is not available; plugin processes can open all files of their user"
+            );
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, io::Write as _, os::fd::AsRawFd as _, thread};
+
+    use rustix::fs::{MemfdFlags, memfd_create};
+
+    use super::*;
+
+    /// Returns which files a thread with restrictions can read: the allowed one, the plugin, and another one.
+    fn readable(plugin: File) -> [bool; 3] {
+        let directory = tempfile::tempdir().unwrap();
+        let [allowed, other] = ["allowed", "other"].map(|name| directory.path().join(name));
+        for path in [&allowed, &other] {
+            fs::write(path, "text").unwrap();
+        }
+        let paths = [allowed.clone(), "/does/not/exist".into()];
+        // Landlock restricts only this thread.
+        let thread = thread::spawn(move || {
+            set_no_new_privs(true).unwrap();
+            let status = restrict_files(&paths, &[], Some(&plugin)).unwrap();
+            assert_eq!(has_landlock(), status != RulesetStatus::NotEnforced);
+            let by_descriptor = format!("/proc/self/fd/{}", plugin.as_raw_fd());
+            [allowed, by_descriptor.into(), other].map(|path| fs::read(path).is_ok())
+        });
+        thread.join().unwrap()
+    }
+
+    #[test]
+    fn only_allowed_files_and_the_plugin_can_be_read() {
+        let without_landlock = !has_landlock();
+        let mut sealed_copy = File::from(memfd_create("plugin", MemfdFlags::CLOEXEC).unwrap());
+        sealed_copy.write_all(b"text").unwrap();
+        assert_eq!(readable(sealed_copy), [true, true, without_landlock]);
+        assert_eq!(readable(tempfile::tempfile().unwrap()), [true, true, without_landlock]);
+    }
+}

@@ -1,0 +1,124 @@
+//! The functions of macOS. `linux` describes each item.
+
+use std::{fs::File, io, os::unix::net::UnixStream, path::PathBuf, sync::Once, thread, time::Duration};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    fs::Stat,
+};
+use socket2::{Socket, TcpKeepalive};
+use tracing::warn;
+
+use crate::private_copy::PrivateCopy;
+
+pub(crate) const HAS_SANDBOX: bool = false;
+pub(crate) const LOADS_DESCRIPTORS: bool = false;
+pub(crate) const DESCRIPTORS: &str = "/dev/fd";
+pub(crate) const RTLD_NODELETE: i32 = 0x80;
+/// The group `admin`. It can write to `/Applications` and to the directories of Homebrew, such as `/usr/local/lib`.
+pub(crate) const ADMIN_GROUP: Option<u32> = Some(80);
+pub(crate) const SEALED_COPY_PLACE: &str = "a temporary file";
+pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory with free space";
+
+/// Longest time for which a plugin process outlives a killed daemon.
+const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+#[allow(clippy::useless_conversion, reason = "the mode has 16 bits on macOS, and 32 on Linux")]
+pub(crate) fn mode(stat: &Stat) -> u32 {
+    stat.st_mode.into()
+}
+
+/// The copy is open for reading only and has no name, so no process can open it for writing.
+pub(crate) fn sealed_copy(file: &File, bytes_max: u64) -> io::Result<File> {
+    File::open(PrivateCopy::new(file, bytes_max)?.path())
+}
+
+/// A file that is opened through `/dev/fd` shares its position with the original, so this makes a copy.
+pub(crate) fn reopen(file: &File) -> io::Result<File> {
+    sealed_copy(file, u64::MAX)
+}
+
+/// `poll` cannot wait for the end of a socket without also returning for data, so this checks repeatedly.
+pub(crate) fn wait_until_closed(socket: &UnixStream) {
+    let closed = PollFlags::HUP | PollFlags::ERR;
+    loop {
+        let mut polled = [PollFd::new(socket, PollFlags::IN)];
+        let ready = poll(&mut polled, Some(&Timespec::default()));
+        if ready.is_ok() && polled.iter().any(|polled| polled.revents().intersects(closed)) {
+            return;
+        }
+        thread::park_timeout(CLOSED_CHECK_INTERVAL);
+    }
+}
+
+pub(crate) fn limit_silence(socket: &Socket, _limit: Duration, keepalives: u32) -> io::Result<()> {
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(keepalives))
+}
+
+/// Restricts nothing. The options that would need it are errors of the configuration.
+pub(crate) fn confine(_read: &[PathBuf], _write: &[PathBuf], _plugin: Option<&File>) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn warn_if_unconfined() {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
+        warn!(
+            "plugin processes have no memory limit, and can open all files of their user; limits need Linux"
+        );
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{Read as _, Seek as _, Write as _},
+        os::unix::fs::{FileExt as _, MetadataExt as _},
+        sync::mpsc::{self, RecvTimeoutError},
+    };
+
+    use socket2::{Domain, Type};
+
+    use super::*;
+
+    #[test]
+    fn a_sealed_copy_has_no_name_and_never_changes() {
+        let mut original = tempfile::tempfile().unwrap();
+        original.write_all(b"plugin and more").unwrap();
+        let mut copy = sealed_copy(&original, 6).unwrap();
+        original.write_all_at(b"changed", 0).unwrap();
+        copy.write_all(b"changed").unwrap_err();
+        assert_eq!(copy.metadata().unwrap().nlink(), 0);
+        assert_eq!(io::read_to_string(copy).unwrap(), "plugin");
+    }
+
+    #[test]
+    fn a_reopened_file_has_its_own_position() {
+        let mut original = tempfile::tempfile().unwrap();
+        original.write_all(b"plugin").unwrap();
+        let mut start = [0; 4];
+        reopen(&original).unwrap().read_exact(&mut start).unwrap();
+        assert_eq!((&start, original.stream_position().unwrap()), (b"plug", 6));
+    }
+
+    #[test]
+    fn unread_data_is_not_the_end_of_a_socket() {
+        let (mut ours, theirs) = UnixStream::pair().unwrap();
+        ours.write_all(b"unread").unwrap();
+        let (sender, ended) = mpsc::channel();
+        thread::spawn(move || {
+            wait_until_closed(&theirs);
+            sender.send(())
+        });
+        assert_eq!(ended.recv_timeout(CLOSED_CHECK_INTERVAL * 2), Err(RecvTimeoutError::Timeout));
+        drop(ours);
+        ended.recv_timeout(test_support::DEADLINE).unwrap();
+    }
+
+    #[test]
+    fn the_number_of_keepalives_limits_the_silence() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        limit_silence(&socket, Duration::from_secs(10), 7).unwrap();
+        assert_eq!(socket.tcp_keepalive_retries().unwrap(), 7);
+    }
+}
