@@ -15,10 +15,12 @@ PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
+# Extension of plugin files.
+SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
 # The shell does not expand `PREFIX=~/opt` in all cases.
 ROOT := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
-export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(nproc))
+export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
 # Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
 export PROPTEST_RNG_SEED ?= 1
 # By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
@@ -40,25 +42,26 @@ endif
 install: build ## Install cluster-host and its plugins. Options: PREFIX (default: ~/.local), DESTDIR, PLUGINS
 	umask 022; mkdir -p "$(ROOT)/bin" "$(ROOT)/lib/cluster-host/plugins"
 	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/"
-	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.so") "$(ROOT)/lib/cluster-host/plugins/"
+	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)") "$(ROOT)/lib/cluster-host/plugins/"
 
 .PHONY: uninstall
 uninstall: ## Remove the files of `make install`. Third-party plugins stay
-	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.so
+	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.$(SO)
 	rmdir "$(ROOT)"/lib/cluster-host{/plugins,} 2>/dev/null || true
 
 .PHONY: plugins
 plugins: build ## Copy the plugins into plugins/, to run cluster-host in this directory without installing it
-	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.so") plugins/
+	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)") plugins/
 
 .PHONY: elixir
 elixir: build ## Build the package for Elixir and Erlang, into dist/cluster_host/
 	scripts/elixir-package.sh dist/cluster_host "$(PROGRAM)-bundle"
 
 # With `--test`, Cargo builds the dependencies with the same features as `make test`, so that they are built only once.
+# The test `strategies` depends on the plugins.
 .PHONY: demo
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
-	$(CARGO) build --bin cluster-host --test loopback
+	$(CARGO) build --bin cluster-host --test strategies
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # Sets of tests. CONTRIBUTING.md describes which tests are in each set.
@@ -84,6 +87,11 @@ test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul,
 .PHONY: test-all
 test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real, sim, and the tests of the Debian package
 	scripts/test.sh dist-test
+
+.PHONY: test-portable
+test-portable: ## Run the tests that need no Linux, such as on macOS
+	$(CARGO) test --locked --no-fail-fast --lib --test strategies --package cluster-host-bundle \
+	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-plugin strategy-gossip)
 
 .PHONY: test-doc
 test-doc:
@@ -137,6 +145,13 @@ wording: ## Check all files for banned words, and the guide for long sentences
 clippy: ## Check the code with Clippy, including the benchmarks
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings
 	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
+
+# Zig compiles the C code of dependencies. Another compiler would invalidate the results in the usual directory.
+.PHONY: clippy-macos
+clippy-macos: ## Check the programs and plugins with Clippy for macOS. Needs micromamba or rustup
+	scripts/setup-cross.sh
+	PATH=$$(realpath "$(TARGET)/cross/bin"):$$PATH cargo-zigbuild clippy --locked --target aarch64-apple-darwin \
+	    --target-dir "$(TARGET)/macos" --package 'cluster-*' --package 'strategy-*' -- --deny warnings
 
 # Builds the programs and the end-to-end tests. With `--package`, many dependencies would have other features, and Cargo
 # would compile them again.
@@ -247,4 +262,4 @@ setup-bench:
 .PHONY: clean
 clean: ## Remove all build results
 	$(CARGO) clean
-	find plugins -name '*.so' -delete
+	find plugins -name '*.$(SO)' -delete

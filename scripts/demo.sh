@@ -4,11 +4,13 @@
 #
 #     scripts/demo.sh PROGRAM PLUGINS   cluster-host and the plugin directory; `make demo` builds both
 #
-# The exit code is 0 only if every step succeeded.
+# The exit code is 0 only if every step succeeded. The script is limited to bash 3.2 and the tools of BSD, for macOS.
 set -euo pipefail
 
-program=$(realpath "${1:?the cluster-host program}")
-plugins=$(realpath "${2:?the plugin directory}")
+program=${1:?the cluster-host program}
+plugins=${2:?the plugin directory}
+so=so
+[[ $OSTYPE != darwin* ]] || so=dylib
 deadline=30 # seconds that each step may take
 
 bold='' dim='' green='' red='' plain=''
@@ -17,13 +19,12 @@ if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
 fi
 
 dir=$(mktemp -d)
-declare -A pid events seen incarnation
 
 clean_up() {
-    local code=$?
-    if ((${#pid[@]} > 0)); then
-        { kill -9 "${pid[@]}" && wait "${pid[@]}"; } 2>/dev/null || true
-    fi
+    local code=$? running
+    running=$(jobs -pr)
+    # shellcheck disable=SC2086 # one word for each process
+    [[ -z $running ]] || { kill -9 $running && wait $running; } 2>/dev/null || true
     if ((code != 0)); then
         echo "${red}The demo failed.${plain} The last log lines of each node:"
         tail -n 15 "$dir"/*.log || true
@@ -38,8 +39,16 @@ fail() {
     exit 1
 }
 
-# Microseconds since 1970, without starting a process.
-now() { echo "${EPOCHREALTIME/[^0-9]/}"; }
+# Milliseconds since 1970. Before version 5, bash needs another program for that.
+now() {
+    if [[ -n ${EPOCHREALTIME:-} ]]; then
+        echo $((${EPOCHREALTIME/[^0-9]/} / 1000))
+    else
+        perl -MTime::HiRes=time -e 'printf "%.0f", time * 1000'
+    fi
+}
+
+pid() { cat "$dir/$1.pid"; }
 
 step() { printf '\n%s%s%s\n' "$bold" "$*" "$plain"; }
 
@@ -48,50 +57,45 @@ start() {
     local name=$1
     "$program" run --config "$dir/$name.toml" --plugins "$dir/plugins" --listen "unix:$dir/$name.sock" \
         >>"$dir/$name.log" 2>&1 &
-    pid[$name]=$!
+    echo $! >"$dir/$name.pid"
 }
 
-# NAME: waits until the API of this node responds, then receives all of its events.
+# NAME: waits until the API of this node responds, then writes all of its events to a file.
 follow() {
-    local name=$1 api=unix:$dir/$1.sock fd end
-    end=$(($(now) + deadline * 1000000))
+    local name=$1 api=unix:$dir/$1.sock end=$((SECONDS + deadline))
     until "$program" members --json --api "$api" >/dev/null 2>&1; do
-        kill -0 "${pid[$name]}" 2>/dev/null || fail "cluster-host of $name has ended"
-        (($(now) < end)) || fail "cluster-host of $name does not respond"
+        kill -0 "$(pid "$name")" 2>/dev/null || fail "cluster-host of $name has ended"
+        ((SECONDS < end)) || fail "cluster-host of $name does not respond"
         sleep 0.01
     done
-    exec {fd}< <(exec "$program" events --json --follow --since 0 --api "$api" 2>/dev/null)
-    events[$name]=$fd
+    : >>"$dir/$name.events"
+    "$program" events --json --follow --since 0 --api "$api" >>"$dir/$name.events" 2>/dev/null &
 }
 
-# NAME TYPE NODE: waits until NAME reports this event, and sets `at` to its time in microseconds. Other events are saved
-# for later calls.
-await() {
-    local name=$1 key=$1/$2/$3 line='' type node end
-    end=$(($(now) + deadline * 1000000))
-    while [[ -z ${seen[$key]:-} ]]; do
-        (($(now) < end)) && read -r -t "$deadline" -u "${events[$name]}" line ||
-            fail "$name reported no $2 event of $3 within $deadline s"
-        [[ $line =~ \"type\":\"([a-z_]+)\",\"node\":\"([^\"]+)\" ]] || continue
-        type=${BASH_REMATCH[1]} node=${BASH_REMATCH[2]%%@*}
-        [[ $line =~ \"incarnation\":([0-9]+) ]] && incarnation[$name/$node]=${BASH_REMATCH[1]}
-        [[ $line =~ \"at\":\"([^\"]+)\"\}?$ ]] || continue
-        seen[$name/$type/$node]=${BASH_REMATCH[1]}
-    done
-    at=$(($(date -d "${seen[$key]}" +%s%N) / 1000))
-}
-
-# NAME TEXT TYPE NODE: waits for the event and prints how long it took since `began`.
+# NAME TEXT TYPE NODE: waits until NAME reports this event, and prints how long it took since `began`.
 report() {
-    local took
-    await "$1" "$3" "$4"
-    took=$(((at - began + 999) / 1000))
-    ((took >= 0)) || took=0
+    local end=$((SECONDS + deadline)) day=86400000 time='"at":"[0-9-]+T(..):(..):(..)\.(...)[^"]*"}?$' event took
+    until event=$(grep -m 1 "\"type\":\"$3\",\"node\":\"$4@" "$dir/$1.events") && [[ $event =~ $time ]]; do
+        ((SECONDS < end)) || fail "$1 reported no $3 event of $4 within $deadline s"
+        sleep 0.02
+    done
+    local at=("${BASH_REMATCH[@]}")
+    # Only the time of day is compared, because `date` has no portable option to parse a date.
+    took=$(((((10#${at[1]} * 60 + 10#${at[2]}) * 60 + 10#${at[3]}) * 1000 + 10#${at[4]} - began % day + day) % day))
+    ((took < day / 2)) || took=0
     printf '  %s%-6s%s %-14s %safter %4dms%s\n' "$green" "$1" "$plain" "$2" "$dim" "$took" "$plain"
 }
 
-# Clears the saved events, so that the next ones of the same type can be awaited.
-forget() { seen=(); }
+# Prints the newest incarnation of carol that alice has reported.
+incarnation() {
+    sed -n '/"node":"carol@/s/.*"incarnation":\([0-9][0-9]*\).*/\1/p' "$dir/alice.events" | tail -n 1
+}
+
+# Clears the received events, so that the next ones of the same type can be awaited.
+forget() {
+    local file
+    for file in "$dir"/*.events; do : >"$file"; done
+}
 
 show_members() {
     printf '\n  $ cluster-host members\n'
@@ -99,13 +103,14 @@ show_members() {
 }
 
 # This directory has only one plugin, because cluster-host checks every file of its plugin directory at the start.
-install -D -m 644 "$plugins/libstrategy_gossip.so" "$dir/plugins/libstrategy_gossip.so"
+install -d "$dir/plugins"
+install -m 644 "$plugins/libstrategy_gossip.$so" "$dir/plugins/"
 
-# A free UDP port.
+# A free UDP port. Only Linux lists the used ports in a file.
 while
     port=$((20000 + RANDOM))
     printf -v hex ':%04X ' "$port"
-    [[ $(</proc/net/udp) == *"$hex"* ]]
+    grep -qs "$hex" /proc/net/udp
 do :; done
 
 for name in alice bob carol; do
@@ -150,13 +155,13 @@ for pair in alice/carol bob/carol; do
     done
 done
 show_members
-before=${incarnation[alice/carol]}
+before=$(incarnation)
 
 step "2. Kill carol (kill -9): the failure detector reports it"
 forget
 began=$(now)
-kill -9 "${pid[carol]}"
-{ wait "${pid[carol]}" || true; } 2>/dev/null
+carol=$(pid carol)
+{ kill -9 "$carol" && wait "$carol" || true; } 2>/dev/null
 report alice "lost carol" node_down carol
 report bob "lost carol" node_down carol
 
@@ -169,24 +174,27 @@ report alice "found carol" node_up carol
 report bob "found carol" node_up carol
 report carol "found alice" node_up alice
 report carol "found bob" node_up bob
-after=${incarnation[alice/carol]}
-((after > before)) || fail "the incarnation of carol was $before and is $after, but must grow with each start"
+# The failure detector can report carol before its first heartbeat arrives, which has the new incarnation.
+end=$((SECONDS + deadline))
+until after=$(incarnation) && ((after > before)); do
+    ((SECONDS < end)) || fail "the incarnation of carol was $before and is $after, but must grow with each start"
+    sleep 0.05
+done
 
 step "4. Stop bob (SIGTERM): it announces that it leaves, and is removed immediately"
 forget
 began=$(now)
-kill -TERM "${pid[bob]}"
+kill -TERM "$(pid bob)"
 report alice "removed bob" node_left bob
 report carol "removed bob" node_left bob
 code=0
-wait "${pid[bob]}" || code=$?
-unset 'pid[bob]'
+wait "$(pid bob)" || code=$?
 ((code == 0)) || fail "cluster-host of bob ended with exit code $code"
 show_members
 
 step "5. Drop a plugin file into the plugin directory of the running daemons"
-echo "  \$ install -m 644 libstrategy_basic.so plugins/"
-install -m 644 "$plugins/libstrategy_basic.so" "$dir/plugins/"
+echo "  \$ install -m 644 libstrategy_basic.$so plugins/"
+install -m 644 "$plugins/libstrategy_basic.$so" "$dir/plugins/"
 end=$((SECONDS + deadline))
 until line=$(grep -o 'plugin file .* added ([^)]*)' "$dir/alice.log"); do
     ((SECONDS < end)) || fail "alice did not log the new plugin file"
