@@ -36,6 +36,7 @@ mod hooks;
 mod host;
 mod io;
 mod net;
+mod platform;
 pub mod state;
 mod status;
 
