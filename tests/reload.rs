@@ -6,6 +6,7 @@ use std::{
     fs,
     net::{TcpListener, TcpStream},
     os::unix::fs::symlink,
+    path::Path,
 };
 
 use rustix::process::Signal;
@@ -281,6 +282,40 @@ fn reloads_when_the_config_file_changes() {
     write_file(&host.config_file(), &config(MANUAL, &[("one", &[A, B], NONE)]));
     host.signal(Signal::HUP);
     host.wait_up(&[SELF, A, B]);
+}
+
+/// Tools for deployment replace a link to the release, or a complete directory.
+#[test]
+fn reloads_when_a_directory_above_the_config_file_is_replaced() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let host = start(&plugins, config("", &[("one", &[A], NONE)]));
+    host.wait_up(&[SELF, A]);
+    let at = |path: &str| host.config_file().with_file_name(path);
+    let write = |path: &str, node: &str| {
+        fs::create_dir_all(at(path)).unwrap();
+        write_file(&at(path).join("host.toml"), &config("", &[("one", &[node], NONE)]));
+    };
+    let link = |target: &str, path: &Path| {
+        symlink(target, at("link")).unwrap();
+        fs::rename(at("link"), path).unwrap();
+    };
+    write("releases/1/etc", B);
+    link("releases/1", &at("current"));
+    link("current/etc/host.toml", &host.config_file());
+    host.wait_up(&[SELF, B]);
+
+    write("releases/2/etc", C);
+    link("releases/2", &at("current"));
+    host.wait_up(&[SELF, C]);
+
+    fs::remove_dir_all(at("releases")).unwrap();
+    host.wait_for("the error", || {
+        host.log().contains("the current configuration stays in use").then_some(())
+    });
+    for node in [A, B] {
+        write("releases/2/etc", node);
+        host.wait_up(&[SELF, node]);
+    }
 }
 
 /// When a plugin file is replaced, its strategies restart and no node is lost. An invalid file is refused.

@@ -2,20 +2,11 @@
 
 use std::{env, fs, io, os::unix::net::SocketAddr, path::PathBuf};
 
-use notify::EventKindMask;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
 /// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this one.
 const MACOS_FILES_MAX: u64 = 10_240;
-
-/// Events that mean a change of a file. On Linux, a write counts when the file is closed, so that a log in the same
-/// directory does not delay reloads. macOS does not report that a file is closed.
-pub(crate) const FILE_CHANGES: EventKindMask = if IS_LINUX {
-    EventKindMask::CORE.difference(EventKindMask::MODIFY_DATA).union(EventKindMask::ACCESS_CLOSE)
-} else {
-    EventKindMask::CORE
-};
 
 /// Returns the path of the running program. On Linux, it stays valid if the file is replaced.
 pub(crate) fn this_program() -> io::Result<PathBuf> {

@@ -68,7 +68,8 @@ impl FromStr for ConfigDuration {
         let with_units = || {
             let is_in_range = text.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX;
             // In humantime, `M` means months. In a configuration, it is a typing error for minutes.
-            let duration = (is_in_range && !text.contains('M')).then(|| humantime::parse_duration(text))?.ok()?;
+            let duration =
+                (is_in_range && !text.contains('M')).then(|| humantime::parse_duration(text))?.ok()?;
             u64::try_from(duration.as_millis()).ok()
         };
         let millis = text.parse().ok().or_else(with_units);

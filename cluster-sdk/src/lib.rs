@@ -83,6 +83,8 @@ mod lifecycle;
 mod local;
 mod log;
 mod macros;
+#[cfg(feature = "watch")]
+mod platform;
 #[cfg(feature = "process")]
 pub mod process;
 mod registry;
@@ -94,6 +96,8 @@ mod template;
 pub mod testing;
 #[cfg(feature = "tls")]
 pub mod tls;
+#[cfg(feature = "watch")]
+pub mod watch;
 
 pub use anyhow::{self, Error, Result};
 pub use cluster_core::{

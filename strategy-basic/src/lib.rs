@@ -14,7 +14,6 @@ mod file;
 mod http;
 mod options;
 mod parser;
-mod platform;
 mod poll;
 #[cfg(test)]
 mod testing;

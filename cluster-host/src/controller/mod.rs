@@ -16,7 +16,6 @@ mod diff;
 mod dry_run;
 mod event_log;
 mod failure_detector;
-mod file_watcher;
 mod instance;
 mod local_node;
 mod mailbox;
@@ -48,7 +47,6 @@ pub(crate) use self::{
     desired::DesiredState,
     diff::RESTART_KEYS,
     failure_detector::FailureDetector,
-    file_watcher::FileWatcher,
     instance::STOP_MAX,
     local_node::{LocalNodeTracker, incarnation_at},
     mailbox::Mailbox,

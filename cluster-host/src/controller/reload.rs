@@ -7,16 +7,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt, fs,
+    fmt, fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use cluster_client::Preview;
 use cluster_core::{EventLog, NodeName, TopologyName};
 use cluster_plugin::{PluginFile, PluginRegistry, Source, signature_path};
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use cluster_sdk::watch::FileWatcher;
+use tokio::{
+    sync::{Mutex, mpsc, oneshot, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
 use tracing::{info, warn};
 
 use super::{
@@ -32,6 +38,10 @@ use crate::{
 
 /// Files of the plugin directory that are watched for changes.
 const FILES_MAX: usize = 4_096;
+/// Time without a change before the files are read, because files are written in many steps.
+const QUIET: Duration = Duration::from_millis(500);
+/// Longest delay while files keep changing.
+const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Reloads the configuration file and the plugins. Simultaneous reloads run one after the other.
 #[derive(Debug)]
@@ -124,19 +134,24 @@ impl ConfigReloader {
         Arc::clone(&self.seen.lock().await.registry)
     }
 
-    /// Returns the directories to watch: those of the configuration, the plugins and the lock file. If the
-    /// configuration is a symbolic link, as in a mounted `ConfigMap`, the directory of its target is included.
-    pub(crate) async fn directories(&self) -> BTreeSet<PathBuf> {
-        let seen = self.seen.lock().await;
-        let resolved = self.config.canonicalize().ok();
-        let files =
-            [Some(self.config.as_path()), resolved.as_deref(), seen.registry.config().lock.as_deref()];
-        let directory = |parent: &Path| {
-            if parent.as_os_str().is_empty() { PathBuf::from(".") } else { parent.to_owned() }
-        };
-        let parents = files.into_iter().flatten().filter_map(Path::parent).map(directory);
-        let plugins = seen.registry.directory().map(Path::to_owned);
-        parents.chain(plugins).filter(|directory| directory.is_dir()).collect()
+    /// Reloads each time when the configuration, the lock file or a plugin changes. Returns only if watching fails.
+    pub(crate) async fn reload_on_changes(&self, commands: &mpsc::Sender<Command>) -> io::Result<()> {
+        loop {
+            let paths = self.watched_paths().await;
+            let watched = paths.clone();
+            let mut watcher = spawn_blocking(move || FileWatcher::new(watched)).await??;
+            self.reload_if_changed(commands).await;
+            if self.watched_paths().await == paths {
+                watcher.changed().await?;
+                let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
+                let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
+            }
+        }
+    }
+
+    async fn watched_paths(&self) -> Vec<PathBuf> {
+        let registry = self.registry().await;
+        files(&self.config, &registry).chain(registry.directory().map(Path::to_owned)).collect()
     }
 
     /// Reads the configuration and the plugins again, and applies them.
@@ -147,7 +162,7 @@ impl ConfigReloader {
     }
 
     /// Reloads if a file has changed since the last reload. The result is only logged.
-    pub(crate) async fn reload_if_changed(&self, commands: &mpsc::Sender<Command>) {
+    async fn reload_if_changed(&self, commands: &mpsc::Sender<Command>) {
         let mut seen = self.seen.lock().await;
         let now = Fingerprint::new(&self.config, &seen.registry);
         if seen.read != now {
@@ -218,7 +233,7 @@ impl ConfigReloader {
 
 /// Runs blocking work, such as reading files and loading plugins, on a thread of its own.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ReloadError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| ReloadError::Check(error.to_string()))
+    spawn_blocking(work).await.map_err(|error| ReloadError::Check(error.to_string()))
 }
 
 fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, ReloadError> {
@@ -307,19 +322,23 @@ fn lines(problems: &[Diagnostic]) -> String {
     problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
+/// Returns the paths of the configuration, the lock file and its signature.
+fn files(config: &Path, registry: &PluginRegistry) -> impl Iterator<Item = PathBuf> {
+    let lock = registry.config().lock.clone();
+    let signature = lock.as_deref().map(signature_path);
+    [Some(config.to_owned()), lock, signature].into_iter().flatten()
+}
+
 impl Fingerprint {
     /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin directory.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
-        let lock = registry.config().lock.as_deref();
-        let signature = lock.map(signature_path);
-        let files = [Some(config), lock, signature.as_deref()].into_iter().flatten().map(Path::to_owned);
         let directory = registry.directory().and_then(|directory| fs::read_dir(directory).ok());
         let entries = directory.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
         let with_metadata = |path: PathBuf| {
             let metadata = fs::metadata(&path).ok()?;
             Some((path, (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())))
         };
-        Self(files.chain(entries.take(FILES_MAX)).filter_map(with_metadata).collect())
+        Self(files(config, registry).chain(entries.take(FILES_MAX)).filter_map(with_metadata).collect())
     }
 }
 

@@ -19,8 +19,7 @@ use crate::{
     clock,
     config::Config,
     controller::{
-        Command, ConfigDiff, ConfigReloader, DesiredState, FileWatcher, ReloadError, Reloaded, UpdateError,
-        send_command,
+        Command, ConfigDiff, ConfigReloader, DesiredState, ReloadError, Reloaded, UpdateError, send_command,
     },
     state::StateHealthHandle,
     status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready},
@@ -280,20 +279,7 @@ impl HostHandle {
         let Some(reloader) = &self.reloader else {
             return Ok(());
         };
-        loop {
-            let directories = reloader.directories().await;
-            let mut watcher = FileWatcher::new(&directories)?;
-            loop {
-                // The first round finds changes from before the watcher started.
-                reloader.reload_if_changed(&self.commands).await;
-                if reloader.directories().await != directories {
-                    break;
-                }
-                if watcher.changed().await.is_none() {
-                    return Ok(());
-                }
-            }
-        }
+        reloader.reload_on_changes(&self.commands).await
     }
 
     /// Creates a handle whose commands are handled by the test.

@@ -3,18 +3,17 @@
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod watcher;
 
 use std::{path::PathBuf, time::Duration};
 
-use cluster_sdk::{ConfigDuration, ConfigError, Context, LocalNode, Result, Strategy};
+use cluster_sdk::{
+    ConfigDuration, ConfigError, Context, LocalNode, Result, Strategy,
+    watch::{Change, FileWatcher},
+};
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::info;
 
-use self::{
-    snapshot::{FileError, FileVersion, Snapshot},
-    watcher::{Change, FileWatcher},
-};
+use self::snapshot::{FileError, FileVersion, Snapshot};
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping},
@@ -103,7 +102,7 @@ impl WatchedFile {
         loop {
             // The watch is created before each read: the path may contain new links, and no later change is missed.
             let path = self.path.clone();
-            let watcher = spawn_blocking(move || FileWatcher::new(&path)).await?;
+            let watcher = spawn_blocking(move || FileWatcher::new([path])).await?;
             if std::mem::replace(&mut is_watched, watcher.is_ok())
                 && let Err(err) = &watcher
             {

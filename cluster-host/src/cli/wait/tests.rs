@@ -17,7 +17,7 @@ fn api_args(address: Address) -> ApiArgs {
 
 fn args(server: &Server, members: usize, timeout: Duration) -> WaitArgs {
     let api = api_args(server.address.clone().into());
-    WaitArgs { api, members, filter: FilterArgs::default(), timeout, json: false }
+    WaitArgs { api, members, filter: FilterArgs::default(), timeout: timeout.into(), json: false }
 }
 
 async fn waited(args: WaitArgs) -> (Exit, String) {
@@ -109,8 +109,14 @@ async fn fails_if_the_daemon_does_not_run_or_does_not_respond() {
     assert!(line.contains("the socket does not exist"), "{line}");
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let api = api_args(format!("http://{}", silent.local_addr().unwrap()).parse().unwrap());
-    let (exit, line) =
-        waited(WaitArgs { api, members: 1, filter: FilterArgs::default(), timeout: SOON, json: false }).await;
+    let (exit, line) = waited(WaitArgs {
+        api,
+        members: 1,
+        filter: FilterArgs::default(),
+        timeout: SOON.into(),
+        json: false,
+    })
+    .await;
     assert_eq!(exit, Exit::Unreachable);
     assert!(line.contains("no response"), "{line}");
 }
