@@ -84,8 +84,10 @@ fn plugin_symbol<'d, R: ReadRef<'d>>(
     let table = table.symbols::<Header, R>(ENDIAN, data).map_err(damaged)?;
     let mut symbols = PluginSymbols::default();
     for symbol in table.iter().filter(|symbol| symbol.is_definition() && symbol.n_type().is_ext()) {
+        // Reading fails for names of more than 4 KiB, which debug builds have. A plugin's name is short.
+        let name = symbol.name(ENDIAN, table.strings()).unwrap_or_default();
         // The names of C have a leading underscore in the file.
-        if let Some(name) = symbol.name(ENDIAN, table.strings()).map_err(damaged)?.strip_prefix(b"_") {
+        if let Some(name) = name.strip_prefix(b"_") {
             symbols.add(name, symbol.n_value(ENDIAN));
         }
     }
