@@ -1,27 +1,34 @@
-# Image with cluster-host and its plugins. It has no shell, and does not run as root:
+# Image with cluster-host and its plugins. It has no shell, and does not run as root. The files come from the archives in
+# dist/, so the build runs no command and needs no emulator:
 #
-#   docker build -t cluster-host .
+#   make dist ARCH=x86_64 && make dist ARCH=aarch64
+#   docker buildx build --platform linux/amd64,linux/arm64 --tag cluster-host .
 #   docker run --network host -v ./cluster.toml:/etc/cluster-host/cluster.toml:ro cluster-host
 #
 # To add third-party plugins, build your own image. The plugins may need at most the glibc of Debian 12:
 #
 #   FROM cluster-host
 #   COPY libstrategy_desks.so /usr/lib/cluster-host/plugins/
-ARG RUST_VERSION=1.95
-FROM rust:${RUST_VERSION}-slim-bookworm AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends make && rm -rf /var/lib/apt/lists/*
-WORKDIR /build/libcluster-rs
-COPY . .
-# The program must not refer to the directory in which it was built.
-ENV CLUSTER_HOST_DIST=1
-RUN make install DESTDIR=/image PREFIX=/usr PLUGINS="gossip epmd dns k8s postgres basic ec2"
-# The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
-RUN install -d /image/etc/cluster-host \
-    && install -d -o 65532 -g 65532 -m 700 /image/run/cluster-host /image/var/lib/cluster-host \
-    && install -m 644 contrib/deb/cluster.toml /image/etc/cluster-host/
+ARG BASE=gcr.io/distroless/cc-debian12:nonroot
 
-FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /image/ /
+FROM scratch AS amd64
+ADD dist/cluster-host-*-x86_64-unknown-linux-gnu.tar.gz /release/
+
+FROM scratch AS arm64
+ADD dist/cluster-host-*-aarch64-unknown-linux-gnu.tar.gz /release/
+
+FROM ${TARGETARCH} AS files
+# Creates an empty directory.
+WORKDIR /empty/cluster-host
+
+FROM ${BASE}
+COPY --from=files /release/*/bin/cluster-host /usr/bin/
+COPY --from=files /release/*/plugins/*.so /usr/lib/cluster-host/plugins/
+COPY --from=files /release/*/cluster.toml /etc/cluster-host/
+COPY --from=files /release/*/*LICEN* /release/*/sbom/*.json /usr/share/doc/cluster-host/
+# The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
+COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /run/
+COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /var/lib/
 # The socket of the daemon, and its saved state.
 ENV RUNTIME_DIRECTORY=/run/cluster-host STATE_DIRECTORY=/var/lib/cluster-host
 USER 65532:65532

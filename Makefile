@@ -82,8 +82,7 @@ test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul,
 	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real
 
 .PHONY: test-all
-test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real, sim, and the tests of the Debian package
-	scripts/test.sh dist-test
+test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real and sim
 
 .PHONY: test-doc
 test-doc:
@@ -205,26 +204,43 @@ advisories: setup-deny ## Check dependencies for known vulnerabilities. Download
 	$(CARGO) deny check advisories
 
 .PHONY: dist
-dist: setup-dist ## Build the release packages in dist/: .tar.gz, .deb, SBOMs, checksums
+dist: setup-dist ## Add the release packages of one platform to dist/. Options: ARCH (x86_64 or aarch64), PROFILE, PLUGINS
 	scripts/dist.sh
 
 .PHONY: dist-check
 dist-check: setup-dist ## Check that two builds of the release packages are identical
 	scripts/dist-check.sh
 
-# Builds only one plugin, without all optimisations, which saves 15 minutes. Use `make dist-check` before a release.
-.PHONY: dist-test
-dist-test: export PROFILE := quick
-dist-test: export PLUGINS := gossip
-dist-test: setup-dist debug ## Install, run and remove the Debian package in a container with systemd
-	scripts/dist.sh
+.PHONY: test-dist
+test-dist: setup-tests ## Test the packages of both architectures in dist/. Needs root or sudo, and micromamba
+	scripts/setup-tests.sh dist
+	scripts/setup-tests.sh real
+	scripts/test.sh test-dist-files test-dist-elixir test-dist-crates
+
+.PHONY: test-dist-files
+test-dist-files:
 	lintian --fail-on error dist/*.deb
-	scripts/dist-test.sh "$(TARGET)/debug/deps/libstrategy_basic.so"
-	$(call mix-test,dist/cluster_host)
+	scripts/dist-test.sh
+
+.PHONY: test-dist-elixir
+test-dist-elixir:
+	mkdir -p "$(TARGET)/dist-test"
+	tar --extract --strip-components=1 --directory "$(TARGET)/dist-test" --file dist/cluster-host-bundle-*-$$(uname -m)-linux.tar.gz
+	scripts/elixir-package.sh "$(TARGET)/dist-test/elixir" "$(TARGET)/dist-test/cluster-host"
+	$(call mix-test,$(TARGET)/dist-test/elixir)
+
+.PHONY: test-dist-crates
+test-dist-crates:
+	scripts/check-crates.py
 
 .PHONY: setup-dist
-setup-dist: ## Install the Cargo commands that build the packages
-	scripts/setup-cargo.sh auditable cyclonedx deb
+setup-dist: ## Install the tools of `make dist`. On Linux, it needs Debian or Ubuntu, and root or sudo
+	scripts/setup-cargo.sh auditable cyclonedx
+ifeq ($(shell uname),Linux)
+	scripts/setup-cargo.sh deb
+	scripts/setup-tests.sh linker
+	scripts/setup-cross.sh
+endif
 
 BENCH_DETECTOR = python3 -B benches/failure_detection --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
 

@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 here=$PWD
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
+cross=$(realpath "${CARGO_TARGET_DIR:-target}/cross")
 unset CARGO_TARGET_DIR
 if [[ -n $(git status --porcelain) ]]; then
     echo "note: uncommitted changes are ignored" >&2
@@ -16,6 +17,8 @@ rm -rf dist
 for folder in one "another place/two"; do
     git clone --quiet . "$scratch/$folder"
     git -C "$scratch/$folder" checkout --quiet --detach "$commit"
+    mkdir "$scratch/$folder/target"
+    ln -s "$cross" "$scratch/$folder/target/cross"
     "$scratch/$folder/scripts/dist.sh"
     mkdir -p dist
     if [[ $folder == one ]]; then
@@ -25,8 +28,8 @@ for folder in one "another place/two"; do
     fi
     rm -rf "${scratch:?}/$folder"
 done
-if grep --recursive --files-with-matches --binary-files=text --fixed-strings -e "$scratch" -e "$here" dist; then
-    echo "error: the files above contain the path of their build directory" >&2
+if (($(gzip --decompress --stdout dist/*.tar.gz | grep --count --text --fixed-strings -e "$scratch" -e "$here") > 0)); then
+    echo "error: the archives contain the path of their build directory" >&2
     exit 1
 fi
 echo "Both builds are identical: $(sha256sum <dist/SHA256SUMS | cut -c -16)"

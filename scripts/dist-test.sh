@@ -1,36 +1,35 @@
 #!/usr/bin/env bash
-# Tests the Debian package in dist/ in a container with systemd, which has no network. The container uses the files of
-# this machine, and cannot change them. tests/packaging/installed.sh contains the tests.
+# Tests the files in dist/ as root, in namespaces without a network. tests/packaging/ contains the tests.
 #
-#     scripts/dist-test.sh PLUGIN   the plugin file of strategy-basic, which the tests install
+#     scripts/dist-test.sh [PATTERN]   with a pattern, runs only the tests in Python whose name contains it
 set -euo pipefail
 cd "$(dirname "$0")/.."
-PATH=$PATH:/usr/sbin:/sbin
+real=$(realpath -m "${CARGO_TARGET_DIR:-target}/real")
+PATH=$real/servers/bin:$PATH:/usr/sbin:/sbin:$real/buildah/bin
 
 if ((EUID != 0)); then
-    exec sudo -n -- "$0" "$@"
+    exec sudo -n -- env "PATH=$PATH" "LD_LIBRARY_PATH=${LD_LIBRARY_PATH:-}" "ERL_AFLAGS=${ERL_AFLAGS:-}" "$0" "$@"
 fi
-shopt -s nullglob
-debs=(dist/*.deb)
-((${#debs[@]} == 1)) || { echo "error: dist/ must contain one .deb; run scripts/dist.sh" >&2; exit 1; }
-
-basic=${1:?the file of the plugin strategy-basic}
-if [[ ${2-} != --mounted ]]; then
+if [[ ${1-} != --mounted ]]; then
+    unshare --net --mount --pid --fork --kill-child --mount-proc -- bash -ec 'mount -t tmpfs tmpfs /run; ip link set lo up; "$@"; exit' \
+        isolated python3 -B -m unittest discover --verbose --start-directory tests/packaging -k "${1:-*}"
+    (($# == 0)) || exit 0
     scratch=$(mktemp -d)
     trap 'rmdir "$scratch"' EXIT
-    unshare --mount --propagation private -- "$0" "$basic" --mounted "$scratch"
+    unshare --mount --propagation private -- "$0" --mounted "$scratch"
     exit
 fi
 
-# The following commands run in a mount namespace, so that all mounts are removed at the end.
-scratch=$3
+# The Debian package runs in a container with systemd. The container uses the files of this machine, and cannot change
+# them. The following commands run in a mount namespace, so that all mounts are removed at the end.
+scratch=$2
 mount -t tmpfs -o mode=755 tmpfs "$scratch"
 mkdir "$scratch"/{upper,work,root}
 mount -t overlay overlay -o "lowerdir=/,upperdir=$scratch/upper,workdir=$scratch/work" "$scratch/root"
 root=$scratch/root
 mkdir -p "$root/opt/packaging"
-cp "${debs[0]}" "$root/opt/packaging/cluster-host.deb"
-cp tests/packaging/installed.sh "$basic" "$root/opt/packaging/"
+cp dist/cluster-host_*_"$(dpkg --print-architecture)".deb "$root/opt/packaging/cluster-host.deb"
+cp tests/packaging/installed.sh "$root/opt/packaging/"
 echo uninitialized >"$root/etc/machine-id"
 # Packages may start services in the container, even if a policy forbids this on the machine.
 rm -f "$root/usr/sbin/policy-rc.d"

@@ -1,129 +1,133 @@
 #!/usr/bin/env bash
-# Builds the release packages in dist/: a .tar.gz and a .deb with cluster-host, its plugins and their bills of
-# materials, a .tar.gz with the package for Elixir and Erlang, and SHA256SUMS. Builds are reproducible: the same commit
-# gives the same bytes in every directory.
+# Builds the release packages of one platform, and adds them to dist/. docs/operations/deployment.md lists the files.
+# The builds for Linux are reproducible: the same commit gives the same bytes in every directory.
 #
-# Variables: PROFILE is the Cargo profile, PLUGINS the list of plugins, and CARGO_TARGET_DIR the build directory of
-# Cargo.
+# Variables: ARCH is x86_64 or aarch64, PROFILE the Cargo profile, PLUGINS the plugins to pack, and CARGO_TARGET_DIR the
+# build directory. The script also runs on macOS, which has bash 3.2 and no GNU tools.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
 
+# The oldest glibc that the daemon and the plugins run with: that of Debian 10 and RHEL 8.
+glibc=2.28
 profile=${PROFILE:-dist}
-read -ra plugins <<<"${PLUGINS:-gossip epmd dns k8s postgres basic ec2}"
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target/dist}
-built=$CARGO_TARGET_DIR/$profile
-out=$PWD/dist
+plugins=${PLUGINS:-gossip epmd dns k8s postgres basic ec2}
+machine=$(uname -m | sed s/arm64/aarch64/)
+arch=${ARCH:-$machine}
+manifest() { sed -n "s/^$1 = \"\(.*\)\"\$/\1/p" Cargo.toml; }
+version=$(manifest version)
+mkdir -p "${CARGO_TARGET_DIR:=target}" dist
+build=$(cd "$CARGO_TARGET_DIR" && pwd)
 # Time of all files in the packages.
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-export SOURCE_DATE_EPOCH
-export LC_ALL=C TZ=UTC
+export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export CARGO_TARGET_DIR=$build/dist LC_ALL=C TZ=UTC
 
-for tool in auditable cyclonedx deb; do
-    cargo "$tool" --help >/dev/null 2>&1 || { echo "error: cargo-$tool is missing; run make setup-dist" >&2; exit 1; }
-done
+[[ $arch == x86_64 || $arch == aarch64 ]] || { echo "error: ARCH=$arch is not valid; use x86_64 or aarch64" >&2; exit 2; }
+if [[ $(uname) == Darwin ]]; then
+    system=macos vendor=apple-darwin suffix=dylib builder=cargo libc='' static='' emulator=''
+else
+    system=linux vendor=unknown-linux-gnu suffix=so builder=cargo-zigbuild libc=.$glibc
+    # Zig cannot link glibc statically. Only the last step has these flags, so the dependencies are compiled once.
+    static="-Ctarget-feature=+crt-static -Clinker=$arch-linux-gnu-gcc -Clink-arg=contrib/static/nss.c"
+    [[ $arch == "$machine" ]] && emulator='' || emulator="qemu-$arch-static -L /usr/$arch-linux-gnu"
+    PATH=$build/cross/bin:$PATH
+fi
+target=$arch-$vendor
+built=$CARGO_TARGET_DIR/$target/$profile
 
-# The binaries contain these paths instead of the paths of this machine.
-flags=(
-    "--remap-path-prefix=$PWD=/build/libcluster-rs"
-    "--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/build/cargo"
-    "--remap-path-prefix=$CARGO_TARGET_DIR=/build/target"
-    "--codegen=strip=symbols"
-)
-CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f'; echo "${flags[*]}")
-export CARGO_ENCODED_RUSTFLAGS
-# The same for C code in dependencies. %q is needed for directories with a space in their name.
-prefixes=("$PWD=/build/libcluster-rs" "${CARGO_HOME:-$HOME/.cargo}=/build/cargo" "$CARGO_TARGET_DIR=/build/target")
-CFLAGS=$(printf -- '-ffile-prefix-map=%q ' "${prefixes[@]}")
-export CFLAGS CC_SHELL_ESCAPED_FLAGS=1
+# The binaries contain these paths instead of the paths of this machine. %q quotes a space in a path.
+prefixes=("$PWD=/build/libcluster-rs" "${CARGO_HOME:-$HOME/.cargo}=/build/cargo" "$build=/build/target")
+CARGO_ENCODED_RUSTFLAGS=$(printf -- '--remap-path-prefix=%s\037' "${prefixes[@]}")--codegen=strip=symbols
+CFLAGS=$(printf -- '-ffile-prefix-map=%q ' "${prefixes[@]}")-fno-sanitize=undefined
+export CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS=1
 # With this variable, `cluster-host plugins new` does not contain the path of this checkout.
 export CLUSTER_HOST_DIST=1
 
-cargo auditable build --locked --quiet --profile "$profile" --package cluster-host --bin cluster-host
-cargo auditable build --locked --quiet --profile "$profile" --package cluster-host-bundle
-# `cargo build` would also build an rlib, and then there is no link-time optimisation.
-for plugin in "${plugins[@]}"; do
-    cargo auditable rustc --locked --quiet --profile "$profile" --manifest-path "strategy-$plugin/Cargo.toml" \
-        --lib --crate-type cdylib
-done
+# COMMAND ARGUMENT...: runs Cargo, and adds the list of crates to each binary. cargo-auditable starts
+# the program in CARGO, and so does cargo-zigbuild.
+compile() {
+    CARGO=env cargo-auditable auditable CARGO=cargo "$builder" "$1" --locked --target "$target$libc" --profile "$profile" "${@:2}"
+}
 
-host=$built/cluster-host
-version=$("$host" --version | cut -d ' ' -f 2)
-target=$(rustc -vV | sed -n 's/^host: //p')
-name=cluster-host-$version-$target
-stage=$out/stage
-rm -rf "$out"
-mkdir -p "$stage"/{bin,plugins,completions,man,systemd,docs,include,sbom,contrib}
+stage=dist/stage bundle=dist/bundle
+rm -rf "$stage" "$bundle" dist/debian
+mkdir -p "$stage"/{bin,plugins,completions,man,systemd,include,sbom,contrib} "$bundle/sbom"
 
-install -m 755 "$host" "$stage/bin/"
-for plugin in "${plugins[@]}"; do
-    install -m 644 "$built/libstrategy_$plugin.so" "$stage/plugins/"
-done
-"$host" completions bash >"$stage/completions/cluster-host.bash"
-"$host" completions zsh >"$stage/completions/_cluster-host"
-"$host" completions fish >"$stage/completions/cluster-host.fish"
-# The manual pages are generated by a separate program, which keeps cluster-host smaller.
-cargo run --locked --quiet --profile quick --package man-pages -- "$stage/man"
-gzip -n9 "$stage"/man/*
-install -m 644 contrib/systemd/cluster-host.service "$stage/systemd/"
-install -m 644 contrib/deb/cluster.toml "$stage/"
-install -m 644 README.md CHANGELOG.md SECURITY.md LICENSE "$stage/"
-cp -r docs/. "$stage/docs/"
-install -m 644 cluster-sdk/include/*.h "$stage/include/"
-cp -r contrib/kubernetes "$stage/contrib/"
+# This plugin has its own workspace. It is built in the meantime, because link-time optimisation uses only one core.
+if [[ $plugins == *ec2* ]]; then
+    compile rustc --manifest-path strategy-ec2/Cargo.toml --target-dir "$build/dist-ec2" \
+        --lib --crate-type cdylib &
+    ec2=$!
+fi
+# Both commands enable the same features, so each dependency is compiled once. The plugins come first: as dependencies
+# of the bundle, they would get no list of crates.
+compile build --package cluster-host --package man-pages --package 'strategy-*'
+# shellcheck disable=SC2086
+compile rustc --package cluster-host-bundle --bin cluster-host-bundle -- $static
+if [[ $plugins == *ec2* ]]; then
+    wait "$ec2"
+    cp "$build/dist-ec2/$target/$profile/libstrategy_ec2.$suffix" "$built/"
+fi
 
 # cargo-cyclonedx writes one file next to each Cargo.toml of the workspace. The files contain the path of this
 # directory. The name of a file has all crate types of its library.
-for manifest in Cargo.toml strategy-ec2/Cargo.toml; do
-    cargo cyclonedx --quiet --manifest-path "$PWD/$manifest" --format json --spec-version 1.5 --describe binaries \
-        --no-build-deps
+for workspace in . strategy-ec2; do
+    cargo cyclonedx --quiet --manifest-path "$(cd $workspace && pwd)/Cargo.toml" --target "$target" --format json \
+        --spec-version 1.5 --describe binaries --no-build-deps
 done
 here=$(python3 -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
-# SOURCE NAME BINARY: installs an SBOM, and checks it against the binary.
-sbom() {
-    local sbom="$stage/sbom/$2.cdx.json"
-    sed "s|path+$here/|path+file:///build/libcluster-rs/|g" "$1" >"$sbom"
-    scripts/sbom.py "$3" "$sbom"
+# BINARY DESTINATION SBOM DIRECTORY: installs a binary and its SBOM. On Linux, it checks the binary.
+add() {
+    local sbom=$4/sbom/${1%.*}.cdx.json
+    cp "$built/$1" "$4/$2"
+    sed "s|path+$here/|path+file:///build/libcluster-rs/|g" "$3" >"$sbom"
+    [[ $system == macos ]] || scripts/check-binary.py "$4/$2" "$sbom" "$glibc"
 }
-sbom cluster-host/cluster-host_bin.cdx.json cluster-host "$stage/bin/cluster-host"
-for plugin in "${plugins[@]}"; do
-    file=libstrategy_$plugin
-    sbom "strategy-$plugin/strategy_${plugin}_cdylib-rlib.cdx.json" "$file" "$stage/plugins/$file.so"
+add cluster-host-bundle cluster-host contrib/bundle/cluster-host-bundle_bin.cdx.json "$bundle"
+add cluster-host bin/cluster-host cluster-host/cluster-host_bin.cdx.json "$stage"
+crates=(cluster-host)
+for plugin in $plugins; do
+    file=libstrategy_$plugin.$suffix
+    add "$file" "plugins/$file" "strategy-$plugin/strategy_${plugin}_cdylib-rlib.cdx.json" "$stage"
+    crates+=("strategy-$plugin")
 done
-sbom contrib/bundle/cluster-host-bundle_bin.cdx.json cluster-host-bundle "$built/cluster-host-bundle"
-find . -path ./target -prune -o -path ./dist -prune -o -name '*.cdx.json' -type f -exec rm {} +
+chmod 644 "$stage"/plugins/*
+git ls-files -z --others --exclude-standard '*.cdx.json' | xargs -0 rm
 
-scripts/licences.py "$target" cluster-host "${plugins[@]/#/strategy-}" >"$stage/THIRD-PARTY-LICENCES.txt"
-# All binaries contain the standard library of Rust.
-install -m 644 "$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" "$stage/RUST-LICENCES.html"
+$emulator "$built/cluster-host" completions bash >"$stage/completions/cluster-host.bash"
+$emulator "$built/cluster-host" completions zsh >"$stage/completions/_cluster-host"
+$emulator "$built/cluster-host" completions fish >"$stage/completions/cluster-host.fish"
+# The manual pages are generated by a separate program, which keeps cluster-host smaller.
+$emulator "$built/man-pages" "$stage/man"
+gzip -n9 "$stage"/man/*
+cp contrib/systemd/cluster-host.service "$stage/systemd/"
+cp -R contrib/deb/cluster.toml README.md CHANGELOG.md SECURITY.md docs "$stage/"
+cp cluster-sdk/include/*.h "$stage/include/"
+cp -R contrib/kubernetes "$stage/contrib/"
+scripts/licences.py "$target" "${crates[@]}" >"$stage/THIRD-PARTY-LICENCES.txt"
+scripts/licences.py "$target" contrib/bundle >"$bundle/THIRD-PARTY-LICENCES.txt"
+for directory in "$stage" "$bundle"; do
+    cp LICENSE "$directory/"
+    # All binaries contain the standard library of Rust.
+    cp "$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html" "$directory/RUST-LICENCES.html"
+done
 
-# A release by `mix release` or relx has everything in priv/, also the licences.
-scripts/elixir-package.sh "$out/cluster_host" "$built/cluster-host-bundle"
-mv "$stage/sbom/cluster-host-bundle.cdx.json" "$out/cluster_host/priv/"
-scripts/licences.py "$target" contrib/bundle >"$out/cluster_host/priv/THIRD-PARTY-LICENCES.txt"
-cp "$stage/RUST-LICENCES.html" "$out/cluster_host/priv/"
-
-# Writes an archive with a directory of dist/, which has the name of the archive there.
-archive() {
-    tar --directory "$out" --transform "s|^$1|$2|" --sort=name --format=ustar --mtime="@$SOURCE_DATE_EPOCH" \
-        --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --create "$1" | gzip -n9 >"$out/$2.tar.gz"
-}
-(cd "$stage" && find . -type f -printf '%P\n' | sort | xargs sha256sum >SHA256SUMS)
-archive stage "$name"
-archive cluster_host "elixir-$name"
-
-# Debian packages need a changelog in Debian's format. It refers to the changelog of this repository.
-mkdir "$out/debian"
-gzip -n9c CHANGELOG.md >"$out/debian/changelog.gz"
-cat >"$out/debian/changelog" <<EOF
-cluster-host ($version-1) stable; urgency=medium
-
-  * See changelog.gz for the changes.
-
- -- The libcluster-rs authors <libcluster-rs@example.org>  $(date --utc --rfc-email --date="@$SOURCE_DATE_EPOCH")
-EOF
-# [package.metadata.deb] in cluster-host/Cargo.toml lists the files of the package. They are in dist/stage.
-cargo deb --quiet --package cluster-host --no-build --no-strip --profile "$profile" --output "$out/"
-rm -r "$out/debian"
-(cd "$out" && sha256sum -- *.tar.gz *.deb >SHA256SUMS)
-ls -l "$out"
+# Files of other versions would get into SHA256SUMS and into the image.
+find dist -maxdepth 1 -name 'cluster-host[-_]*' ! -name "*[-_]$version-*" -delete
+if [[ $system == linux ]]; then
+    repository=$(manifest repository)
+    contrib/static/glibc-licence.sh "$arch-linux-gnu-gcc" "$repository" "$version" >"$bundle/GLIBC-LICENCE.txt"
+    # Debian packages need a maintainer, and a changelog in Debian's format.
+    maintainer="The libcluster-rs authors <${DEBEMAIL:-noreply@$(cut -d / -f 3 <<<"$repository")}>"
+    mkdir dist/debian
+    gzip -n9c CHANGELOG.md >dist/debian/changelog.gz
+    printf 'cluster-host (%s-1) stable; urgency=medium\n\n  * See changelog.gz for the changes.\n\n -- %s  %s\n' \
+        "$version" "$maintainer" "$(date --rfc-email --date="@$SOURCE_DATE_EPOCH")" >dist/debian/changelog
+    # [package.metadata.deb] in cluster-host/Cargo.toml lists the files of the package.
+    cargo deb --quiet --package cluster-host --no-build --no-strip --target "$target" --maintainer "$maintainer" --output dist/
+fi
+scripts/archive.py "$stage" "dist/cluster-host-$version-$target.tar.gz"
+scripts/archive.py "$bundle" "dist/cluster-host-bundle-$version-$arch-$system.tar.gz"
+rm -rf "$stage" "$bundle" dist/debian
+cd dist
+shasum --algorithm 256 cluster-host[-_]* | tee SHA256SUMS

@@ -3,7 +3,7 @@
 #
 #     scripts/setup-tests.sh                     for `make test`: unpacks missing tools below target/, without root
 #     scripts/setup-tests.sh real                for `make test-real`: installs servers of conda-forge below target/
-#     scripts/setup-tests.sh SET                 for all, faults, fuzz and bench: installs missing packages, with root or sudo
+#     scripts/setup-tests.sh SET                 for the other sets, and for `linker`: installs missing packages, with root or sudo
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/tools.sh
@@ -84,14 +84,28 @@ test)
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
     install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nginx nodejs \
-        man-db fish zsh systemd systemd-container dpkg-dev binutils lintian python3-venv rustc-web
+        man-db fish zsh systemd binutils python3-venv rustc-web
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
     ;;
+# The linker, the static glibc and the emulator of `make dist`, for the architecture in ARCH.
+linker)
+    case ${ARCH:-$(uname -m)} in
+    "$(uname -m)") install_packages gcc libc6-dev python3-venv ;;
+    aarch64) install_packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross python3-venv qemu-user-static ;;
+    x86_64) install_packages gcc-x86-64-linux-gnu libc6-dev-amd64-cross python3-venv qemu-user-static ;;
+    esac
+    ;;
+dist)
+    [[ $(uname -m) == x86_64 ]] && foreign=arm64 || foreign=amd64
+    install_packages binutils "libc6-$foreign-cross" lintian man-db netavark postgresql qemu-user-static systemd systemd-container
+    # The Buildah of Debian 12 does not define TARGETARCH for FROM. The newer version requires netavark.
+    conda_environment buildah buildah=1.43.0
+    ;;
 faults) install_packages libfaketime postgresql ;;
 bench) install_packages serf nftables iproute2 elixir python3 ;;
 fuzz) install_packages g++ python3 ;;
-*) echo "error: $1 is not a set of tests; use real, all, faults, fuzz or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, dist, linker, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

@@ -235,8 +235,8 @@ fn each_manifest_starts_in_the_layout_of_the_image() {
     let in_image = |path: &str| format!("{}{path}", image.path().display());
     let dockerfile = read("Dockerfile");
     let instruction = |start: &str| dockerfile.lines().find_map(|line| line.strip_prefix(start)).unwrap();
-    let prefix = instruction("RUN make install DESTDIR=/image ").split(' ').next().unwrap();
-    make(&["install", &format!("DESTDIR={}", in_image("")), prefix]);
+    assert!(dockerfile.contains("/plugins/*.so /usr/lib/cluster-host/plugins/\n"));
+    make(&["install", &format!("DESTDIR={}", in_image("")), "PREFIX=/usr"]);
     let entrypoint: Vec<String> = serde_json::from_str(instruction("ENTRYPOINT ")).unwrap();
 
     for manifests in [Manifests::read(), Manifests::quick_start()] {

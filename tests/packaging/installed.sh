@@ -89,8 +89,7 @@ equal "seccomp of the plugin process" "$(fact "$apart" Seccomp)" 2
 is_status() { [[ $(property StatusText) == "$1" ]]; }
 wait_until "the status has the members" is_status "1 of 1 members up"
 
-step "a third-party plugin in its own process can read only the configured files"
-install -m 644 /opt/packaging/libstrategy_basic.so "$plugins"
+step "a plugin in its own process can read only the configured files"
 writes /var/lib/cluster-host/test-file || fail "cannot create the test file"
 with() { sed "s|^opts = .*exec$|opts = { isolation = $1 } # exec|" -i "$config"; }
 cat >>"$config" <<'EOF'
@@ -117,7 +116,7 @@ with '"process"'
 systemctl restart cluster-host
 wait_until "the plugin can read the file without Landlock" has_member open@h
 wait_until "the log has a warning about Landlock" is_warned
-rm "$forbidden" "$plugins/libstrategy_basic.so" /var/lib/cluster-host/test-file
+rm "$forbidden" /var/lib/cluster-host/test-file
 systemctl daemon-reload
 sed -i '/^\[topologies.command\]/,$d' "$config"
 cluster-host plugins lock --config "$config" --plugins "$plugins"

@@ -1,0 +1,111 @@
+"""The archives and the Debian packages, of both architectures."""
+
+import pathlib
+import shutil
+import subprocess
+
+from lab import FOREIGN, NATIVE, REPOSITORY, Lab, run, up, write
+
+TOPOLOGIES = """
+[topologies.gossip]
+strategy = "gossip"
+config = { multicast_if = "127.0.0.1" }
+connect = "none"
+[topologies.dns]
+strategy = "dns"
+config = { query = "nodes.shop.test", node_basename = "app" }
+connect = "none"
+[topologies.postgres]
+strategy = "postgres"
+config = { url = "postgres://app@db.shop.test/postgres" }
+connect = "none"
+"""
+ZONE = """
+@ 5 SOA ns admin 1 60 60 60 5
+db 5 A 127.0.0.1
+nodes 5 A 127.0.0.2
+nodes 5 A 127.0.0.3
+"""
+RESOLV_CONF = "nameserver 127.0.0.1\n"
+NODES = {NATIVE: "app@127.0.0.2", FOREIGN: "app@127.0.0.3"}
+SERVER_USER = {"user": 65534, "group": 65534, "cwd": "/"}
+
+
+class Archives(Lab):
+    def test_packages_have_their_checksums_and_all_pages(self):
+        listed = run("sha256sum", "--check", "SHA256SUMS", cwd=REPOSITORY / "dist")
+        self.assertEqual(listed.count(": OK"), 6, listed)
+        for arch, debian in [("x86_64", "amd64"), ("aarch64", "arm64")]:
+            archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
+            [package] = REPOSITORY.glob(f"dist/cluster-host_*-1_{debian}.deb")
+            installed = self.directory / debian
+            run("dpkg-deb", "--extract", package, installed)
+            run("cmp", archive / "bin/cluster-host", installed / "usr/bin/cluster-host")
+            self.assertEqual(files(archive / "plugins"), files(installed / "usr/lib/cluster-host/plugins"))
+            self.assertEqual(files(archive / "docs"), files(REPOSITORY / "docs"))
+            self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
+
+    def test_the_emulated_daemon_loads_its_plugins_and_joins_a_native_daemon(self):
+        run("mount", "--bind", write(self.directory / "resolv.conf", RESOLV_CONF), "/etc/resolv.conf")
+        self.addCleanup(run, "umount", "/etc/resolv.conf")
+        commands = {}
+        for arch, node in NODES.items():
+            archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
+            emulator = [f"qemu-{arch}-static", "-L", f"/usr/{arch}-linux-gnu"] if arch == FOREIGN else []
+            program = [*emulator, archive / "bin/cluster-host"]
+            config = write(archive / "cluster.toml", f'[node]\nname = "{node}"\n{TOPOLOGIES}')
+            socket = f"unix:{archive}/api.sock"
+            self.start(arch, *program, "run", "--config", config, "--plugins", archive / "plugins", "--listen", socket)
+            commands[node] = [*program, "members", "--api", socket]
+        self.expect_cluster(commands)
+
+    def test_static_programs_form_a_cluster_from_a_root_with_only_etc(self):
+        commands = {}
+        for arch, node in NODES.items():
+            root, program = self.static_root(arch)
+            write(root / "etc/cluster.toml", f'[node]\nname = "{node}"\n{TOPOLOGIES}')
+            self.start(arch, *program, "run", "--config=/etc/cluster.toml", "--listen=unix:/api.sock")
+            commands[node] = [*program, "members", "--api=unix:/api.sock"]
+        self.expect_cluster(commands)
+
+    def test_the_static_program_reports_that_it_cannot_load_plugin_files(self):
+        root, program = self.static_root(NATIVE)
+        (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "plugins").rename(root / "plugins")
+        result = subprocess.run([*program, "plugins", "--plugins=/plugins"], capture_output=True, text=True)
+        self.assertIn("static", result.stdout + result.stderr)
+
+    def static_root(self, arch):
+        """Returns a root with the static program and /etc, and the command that runs the program there."""
+        root = self.directory / arch
+        write(root / "etc/resolv.conf", RESOLV_CONF)
+        # If glibc followed this line, the missing library would end each lookup.
+        write(root / "etc/nsswitch.conf", "hosts: myhostname [UNAVAIL=return] files dns\n")
+        shutil.copy(self.unpack(f"cluster-host-bundle-*-{arch}-linux") / "cluster-host", root)
+        if arch == NATIVE:
+            return root, ["chroot", root, "/cluster-host"]
+        shutil.copy(shutil.which(f"qemu-{arch}-static"), root / "qemu")
+        return root, ["chroot", root, "/qemu", "/cluster-host"]
+
+    def expect_cluster(self, commands):
+        """Starts DNS and PostgreSQL, and waits until each strategy of each node reports the other node."""
+        self.start_servers()
+        for node, members in commands.items():
+            for topology in ["gossip", "dns", "postgres"]:
+                self.wait_for(set(commands) - {node}, lambda: up(*members, "--topology", topology))
+
+    def start_servers(self):
+        zone = write(self.directory / "shop.test.zone", ZONE)
+        knot = f"server:\n  listen: 127.0.0.1@53\n  rundir: {self.directory}\ndatabase:\n  storage: {self.directory}\n"
+        knot += f"zone:\n  - domain: shop.test\n    file: {zone}\n"
+        self.start("knot", "knotd", "--config", write(self.directory / "knot.conf", knot))
+
+        postgres = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin"))
+        data = self.directory / "database"
+        data.mkdir()
+        shutil.chown(data, SERVER_USER["user"])
+        run(postgres / "initdb", "--username=app", "--auth=trust", "--no-sync", "--no-locale", data, **SERVER_USER)
+        self.start("postgres", postgres / "postgres", "-D", data, "-h", "127.0.0.1", "-k", data, **SERVER_USER)
+
+
+def files(directory):
+    return {path.relative_to(directory) for path in directory.rglob("*")}
