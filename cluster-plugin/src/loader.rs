@@ -70,6 +70,16 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     load_open_file(file, &plugin)
 }
 
+/// Whether this program is linked statically: then the dynamic loader finds no function of the C library in it.
+///
+/// `cfg!` cannot detect this, because the static program and the daemon of a release share one build of this crate.
+pub(crate) fn is_static_program() -> bool {
+    // SAFETY: without a file name, this loads nothing, and returns a handle of the running program.
+    let program = unsafe { Library::open(None::<&Path>, RTLD_NOW) };
+    // SAFETY: the address is not used.
+    !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
+}
+
 /// Opens a plugin that was checked before, and checks it again. If its content was hashed, the returned file is a
 /// sealed copy.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin), LoadError> {

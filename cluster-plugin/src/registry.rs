@@ -311,6 +311,9 @@ impl Default for PluginRegistry {
             builtins: Vec::new(),
             policy: TrustPolicy::default(),
             program: None,
+            #[cfg(feature = "loader")]
+            is_static: crate::loader::is_static_program(),
+            #[cfg(not(feature = "loader"))]
             is_static: cfg!(target_feature = "crt-static"),
         }
     }

@@ -72,7 +72,7 @@ class Archives(Lab):
         root, program = self.static_root(NATIVE)
         (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "plugins").rename(root / "plugins")
         result = subprocess.run([*program, "plugins", "--plugins=/plugins"], capture_output=True, text=True)
-        self.assertIn("static", result.stdout + result.stderr)
+        self.assertIn("is linked statically, and cannot load plugin files", result.stdout + result.stderr)
 
     def static_root(self, arch):
         """Returns a root with the static program and /etc, and the command that runs the program there."""
