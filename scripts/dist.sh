@@ -38,6 +38,8 @@ built=$CARGO_TARGET_DIR/$target/$profile
 # The binaries contain these paths instead of the paths of this machine. %q quotes a space in a path.
 prefixes=("$PWD=/build/libcluster-rs" "${CARGO_HOME:-$HOME/.cargo}=/build/cargo" "$build=/build/target")
 CARGO_ENCODED_RUSTFLAGS=$(printf -- '--remap-path-prefix=%s\037' "${prefixes[@]}")--codegen=strip=symbols
+# By default, the crate getrandom finds its function with dlsym. A static program would then need /dev/urandom.
+[[ $system == macos ]] || CARGO_ENCODED_RUSTFLAGS+=$'\037--cfg=getrandom_backend="linux_getrandom"'
 CFLAGS=$(printf -- '-ffile-prefix-map=%q ' "${prefixes[@]}")-fno-sanitize=undefined
 export CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS=1
 # With this variable, `cluster-host plugins new` does not contain the path of this checkout.
@@ -124,7 +126,7 @@ if [[ $system == linux ]]; then
     printf 'cluster-host (%s-1) stable; urgency=medium\n\n  * See changelog.gz for the changes.\n\n -- %s  %s\n' \
         "$version" "$maintainer" "$(date --rfc-email --date="@$SOURCE_DATE_EPOCH")" >dist/debian/changelog
     # [package.metadata.deb] in cluster-host/Cargo.toml lists the files of the package.
-    cargo deb --quiet --package cluster-host --no-build --no-strip --target "$target" --maintainer "$maintainer" --output dist/
+    cargo deb --quiet --package cluster-host --no-build --no-strip --target "$target" --maintainer "$maintainer" --output dist/ >/dev/null
 fi
 scripts/archive.py "$stage" "dist/cluster-host-$version-$target.tar.gz"
 scripts/archive.py "$bundle" "dist/cluster-host-bundle-$version-$arch-$system.tar.gz"

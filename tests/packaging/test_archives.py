@@ -6,10 +6,13 @@ import subprocess
 
 from lab import FOREIGN, NATIVE, REPOSITORY, Lab, run, up, write
 
-TOPOLOGIES = """
+# Gossip uses broadcast, because qemu 7.2 lacks the socket option IP_MULTICAST_ALL.
+CONFIG = """
+[node]
+name = "NODE"
 [topologies.gossip]
 strategy = "gossip"
-config = { multicast_if = "127.0.0.1" }
+config = { broadcast_only = true, multicast_addr = "127.255.255.255" }
 connect = "none"
 [topologies.dns]
 strategy = "dns"
@@ -46,6 +49,9 @@ class Archives(Lab):
             self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
 
     def test_the_emulated_daemon_loads_its_plugins_and_joins_a_native_daemon(self):
+        # With systemd-resolved, the file is a link into /run, which is empty here.
+        if (linked := pathlib.Path("/etc/resolv.conf").resolve()).is_relative_to("/run"):
+            write(linked, "")
         run("mount", "--bind", write(self.directory / "resolv.conf", RESOLV_CONF), "/etc/resolv.conf")
         self.addCleanup(run, "umount", "/etc/resolv.conf")
         commands = {}
@@ -53,7 +59,7 @@ class Archives(Lab):
             archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
             emulator = [f"qemu-{arch}-static", "-L", f"/usr/{arch}-linux-gnu"] if arch == FOREIGN else []
             program = [*emulator, archive / "bin/cluster-host"]
-            config = write(archive / "cluster.toml", f'[node]\nname = "{node}"\n{TOPOLOGIES}')
+            config = write(archive / "cluster.toml", CONFIG.replace("NODE", node))
             socket = f"unix:{archive}/api.sock"
             self.start(arch, *program, "run", "--config", config, "--plugins", archive / "plugins", "--listen", socket)
             commands[node] = [*program, "members", "--api", socket]
@@ -63,7 +69,7 @@ class Archives(Lab):
         commands = {}
         for arch, node in NODES.items():
             root, program = self.static_root(arch)
-            write(root / "etc/cluster.toml", f'[node]\nname = "{node}"\n{TOPOLOGIES}')
+            write(root / "etc/cluster.toml", CONFIG.replace("NODE", node))
             self.start(arch, *program, "run", "--config=/etc/cluster.toml", "--listen=unix:/api.sock")
             commands[node] = [*program, "members", "--api=unix:/api.sock"]
         self.expect_cluster(commands)

@@ -1,4 +1,4 @@
-"""The image. Buildah runs the Dockerfile without its base image, and libraries of this machine replace that."""
+"""The image. Buildah runs the Dockerfile. The base image is replaced by one with libraries of this machine."""
 
 import base64
 import json
@@ -25,16 +25,11 @@ class Image(Lab):
             archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
             run("cmp", archive / "bin/cluster-host", root / "usr/bin/cluster-host")
             run("diff", "--recursive", archive / "plugins", root / "usr/lib/cluster-host/plugins")
-            writable = run("find", root, "-mindepth", "2", "-uid", "65532", "-printf", "%P %m\n")
+            writable = run("find", root, "-uid", "65532", "-printf", "%P %m\n")
             self.assertEqual(sorted(writable.splitlines()), ["run/cluster-host 700", "var/lib/cluster-host 700"])
 
     def test_the_quick_start_connects_the_pods_with_a_real_api_server(self):
         image, config = self.build(NATIVE)
-        libraries = pathlib.Path(f"/lib/{NATIVE}-linux-gnu")
-        loader = re.search(r"interpreter: (.*)]", run("readelf", "--segments", image / "usr/bin/cluster-host"))[1]
-        glibc = [libraries / name for name in ["libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "libgcc_s.so.1"]]
-        run("cp", "--parents", "--dereference", loader, *glibc, image)
-
         self.start_kubernetes()
         self.apply_quick_start()
         self.wait_for(3, lambda: len(self.api(PODS)["items"]))
@@ -48,11 +43,22 @@ class Image(Lab):
         """Returns the root of the image, and its configuration."""
         policy = write(self.directory / "policy.json", '{"default": [{"type": "insecureAcceptAnything"}]}')
         buildah = ["buildah", "--storage-driver=vfs", f"--root={self.directory}/images"]
-        options = ["--quiet", "--format=docker", "--build-arg=BASE=scratch", f"--platform={PLATFORMS[arch]}"]
-        image = run(*buildah, "build", f"--signature-policy={policy}", *options, REPOSITORY).split()[-1]
+        build = [*buildah, "build", f"--signature-policy={policy}", "--quiet", "--format=docker", f"--platform={PLATFORMS[arch]}"]
+        base = run(*build, self.base(arch)).split()[-1]
+        image = run(*build, "--pull=never", f"--build-arg=BASE={base}", REPOSITORY).split()[-1]
         container = run(*buildah, "from", f"--signature-policy={policy}", "--pull=never", image).strip()
         config = json.loads(run(*buildah, "inspect", container))["Docker"]["config"]
         return pathlib.Path(run(*buildah, "mount", container).strip()), config
+
+    def base(self, arch):
+        """Returns a directory with the Dockerfile of a base image."""
+        root = self.directory / f"base-{arch}/root"
+        for directory in ["proc", "run", "var/lib"]:
+            (root / directory).mkdir(parents=True)
+        loader = re.search(r"interpreter: (.*)]", run("readelf", "--segments", "/bin/sh"))[1]
+        glibc = [f"/lib/{NATIVE}-linux-gnu/{name}" for name in ["libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0"]]
+        run("cp", "--parents", "--dereference", loader, *glibc, root)
+        return write(root.parent / "Dockerfile", "FROM scratch\nCOPY root/ /\n").parent
 
     def start_kubernetes(self):
         run("ip", "link", "add", "pods", "up", "type", "bridge")
@@ -121,7 +127,6 @@ class Image(Lab):
             f"KUBERNETES_SERVICE_HOST={SERVER}", "KUBERNETES_SERVICE_PORT=6443",
             "/usr/bin/unshare", f"--root={root}", "--mount-proc", f"--setuid={user}", f"--setgid={group}",
         ]
-        (root / "proc").mkdir()
         self.start(f"{name}-sidecar", *container, *config["Entrypoint"])
         self.start(f"{name}-epmd", *network, "epmd")
         node = ["-name", variables["RELEASE_NODE"], "-setcookie", variables["RELEASE_COOKIE"], "-start_epmd", "false"]
