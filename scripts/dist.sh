@@ -42,8 +42,6 @@ CARGO_ENCODED_RUSTFLAGS=$(printf -- '--remap-path-prefix=%s\037' "${prefixes[@]}
 [[ $system == macos ]] || CARGO_ENCODED_RUSTFLAGS+=$'\037--cfg=getrandom_backend="linux_getrandom"'
 CFLAGS=$(printf -- '-ffile-prefix-map=%q ' "${prefixes[@]}")-fno-sanitize=undefined
 export CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS=1
-# With this variable, `cluster-host plugins new` does not contain the path of this checkout.
-export CLUSTER_HOST_DIST=1
 
 # COMMAND ARGUMENT...: runs Cargo, and adds the list of crates to each binary. cargo-auditable starts
 # the program in CARGO, and so does cargo-zigbuild.
