@@ -46,7 +46,7 @@ export CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS=1
 # COMMAND ARGUMENT...: runs Cargo, and adds the list of crates to each binary. cargo-auditable starts
 # the program in CARGO, and so does cargo-zigbuild.
 compile() {
-    CARGO=env cargo-auditable auditable CARGO=cargo "$builder" "$1" --locked --target "$target$libc" --profile "$profile" "${@:2}"
+    CARGO='env' cargo-auditable auditable CARGO=cargo "$builder" "$1" --locked --target "$target$libc" --profile "$profile" "${@:2}"
 }
 
 stage=dist/stage bundle=dist/bundle
