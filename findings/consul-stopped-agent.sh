@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Consul 1.7.3: an agent that is stopped cleanly loses more than one that is killed. After SIGKILL, its instances stay
-# in the catalog with a critical check. After SIGTERM, as in a restart by systemd, they are not listed at all. And a TTL
-# check that was registered as passing is critical after the restart, although its TTL has not passed.
+# Consul 1.7.3: an agent that is stopped cleanly loses more than one that is killed. After SIGKILL, its
+# instances stay in the catalog with a critical check. After SIGTERM, as in a restart by systemd, they are not
+# listed at all. And a TTL check that was registered as passing is critical after the restart, although its
+# TTL has not passed.
 #
 # Output seen, with the statuses of the checks of each instance:
 #

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Nomad 1.11.3: the list of a service contains an instance whose check fails, and no field shows the failure. The request
-# accepts Consul's parameter `passing`, and ignores it. See also hashicorp/nomad#15603.
+# Nomad 1.11.3: the list of a service contains an instance whose check fails, and no field shows the failure.
+# The request accepts Consul's parameter `passing`, and ignores it. See also hashicorp/nomad#15603.
 #
 # Output seen:
 #

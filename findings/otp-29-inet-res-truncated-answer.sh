@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Erlang/OTP 29.0.1: `inet_res` does not repeat a query over TCP if the answer over UDP is truncated, although its
-# documentation promises this (erlang/otp#11114). A name with 60 addresses then has none. libcluster's DNSPoll and
-# dns_cluster use these functions. The server is CoreDNS 1.8.4.
+# Erlang/OTP 29.0.1: `inet_res` does not repeat a query over TCP if the answer over UDP is truncated, although
+# its documentation promises this (erlang/otp#11114). A name with 60 addresses then has none. libcluster's
+# DNSPoll and dns_cluster use these functions. The server is CoreDNS 1.8.4.
 #
 # Output seen:
 #     lookup of 10 addresses: 10

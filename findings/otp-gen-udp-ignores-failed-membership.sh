@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Erlang/OTP 29.0.1: `gen_udp:open` returns a socket although the kernel refuses its option `add_membership`. The socket
-# is then in no multicast group. So libcluster's Gossip starts without an error if `multicast_if` is not an address of the
-# machine, or if `multicast_addr` is a broadcast address.
+# Erlang/OTP 29.0.1: `gen_udp:open` returns a socket although the kernel refuses its option `add_membership`.
+# The socket is then in no multicast group. So libcluster's Gossip starts without an error if `multicast_if`
+# is not an address of the machine, or if `multicast_addr` is a broadcast address.
 #
 # Output seen, with the number of groups that the socket has joined:
 #     group on the loopback interface: ok 1

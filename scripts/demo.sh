@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Runs three nodes on this machine: they find each other through loopback multicast, one is killed, returns, and another
-# one stops cleanly. Then a running daemon gets a new plugin. The demo needs no root, no network and no other service.
+# Runs three nodes on this machine: they find each other through loopback multicast, one is killed, returns,
+# and another one stops cleanly. Then a running daemon gets a new plugin. The demo needs no root, no network
+# and no other service.
 #
 #     scripts/demo.sh PROGRAM PLUGINS   cluster-host and the plugin directory; `make demo` builds both
 #
-# The exit code is 0 only if every step succeeded. The script is limited to bash 3.2 and the tools of BSD, for macOS.
+# The exit code is 0 only if every step succeeded. The script is limited to bash 3.2 and the tools of BSD, for
+# macOS.
 set -euo pipefail
 
 program=${1:?the cluster-host program}
@@ -102,7 +104,8 @@ show_members() {
     "$program" members --api "unix:$dir/alice.sock" | sed 's/^/  /'
 }
 
-# This directory has only one plugin, because cluster-host checks every file of its plugin directory at the start.
+# This directory has only one plugin, because cluster-host checks every file of its plugin directory at the
+# start.
 install -d "$dir/plugins"
 install -m 644 "$plugins/libstrategy_gossip.$so" "$dir/plugins/"
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Checks that builds are reproducible: runs scripts/dist.sh for the last commit in two directories, and fails if a byte
-# differs. The result of the first build stays in dist/. The script uses the same variables as scripts/dist.sh.
+# Checks that builds are reproducible: runs scripts/dist.sh for the last commit in two directories, and fails
+# if a byte differs. The result of the first build stays in dist/. The script uses the same variables as
+# scripts/dist.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

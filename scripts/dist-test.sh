@@ -20,8 +20,9 @@ if [[ ${1-} != --mounted ]]; then
     exit
 fi
 
-# The Debian package runs in a container with systemd. The container uses the files of this machine, and cannot change
-# them. The following commands run in a mount namespace, so that all mounts are removed at the end.
+# The Debian package runs in a container with systemd. The container uses the files of this machine, and
+# cannot change them. The following commands run in a mount namespace, so that all mounts are removed at the
+# end.
 scratch=$2
 mount -t tmpfs -o mode=755 tmpfs "$scratch"
 mkdir "$scratch"/{upper,work,root}

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the release packages of one platform, and adds them to dist/. docs/operations/deployment.md lists the files.
-# The builds for Linux are reproducible: the same commit gives the same bytes in every directory.
+# Builds the release packages of one platform, and adds them to dist/. docs/operations/deployment.md lists the
+# files. The builds for Linux are reproducible: the same commit gives the same bytes in every directory.
 #
-# Variables: ARCH is x86_64 or aarch64, PROFILE the Cargo profile, PLUGINS the plugins to pack, and CARGO_TARGET_DIR the
-# build directory. The script also runs on macOS, which has bash 3.2 and no GNU tools.
+# Variables: ARCH is x86_64 or aarch64, PROFILE the Cargo profile, PLUGINS the plugins to pack, and
+# CARGO_TARGET_DIR the build directory. The script also runs on macOS, which has bash 3.2 and no GNU tools.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -27,7 +27,8 @@ if [[ $(uname) == Darwin ]]; then
     system=macos vendor=apple-darwin suffix=dylib builder=cargo libc='' static='' emulator=''
 else
     system=linux vendor=unknown-linux-gnu suffix=so builder=cargo-zigbuild libc=.$glibc
-    # Zig cannot link glibc statically. Only the last step has these flags, so the dependencies are compiled once.
+    # Zig cannot link glibc statically. Only the last step has these flags, so the dependencies are compiled
+    # once.
     static="-Ctarget-feature=+crt-static -Clinker=$arch-linux-gnu-gcc -Clink-arg=contrib/static/nss.c"
     [[ $arch == "$machine" ]] && emulator='' || emulator="qemu-$arch-static -L /usr/$arch-linux-gnu"
     PATH=$build/cross/bin:$PATH
@@ -38,7 +39,8 @@ built=$CARGO_TARGET_DIR/$target/$profile
 # The binaries contain these paths instead of the paths of this machine. %q quotes a space in a path.
 prefixes=("$PWD=/build/libcluster-rs" "${CARGO_HOME:-$HOME/.cargo}=/build/cargo" "$build=/build/target")
 CARGO_ENCODED_RUSTFLAGS=$(printf -- '--remap-path-prefix=%s\037' "${prefixes[@]}")--codegen=strip=symbols
-# By default, the crate getrandom finds its function with dlsym. A static program would then need /dev/urandom.
+# By default, the crate getrandom finds its function with dlsym. A static program would then need
+# /dev/urandom.
 [[ $system == macos ]] || CARGO_ENCODED_RUSTFLAGS+=$'\037--cfg=getrandom_backend="linux_getrandom"'
 CFLAGS=$(printf -- '-ffile-prefix-map=%q ' "${prefixes[@]}")-fno-sanitize=undefined
 export CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS=1
@@ -53,14 +55,15 @@ stage=dist/stage bundle=dist/bundle
 rm -rf "$stage" "$bundle" dist/debian
 mkdir -p "$stage"/{bin,plugins,completions,man,systemd,include,sbom,contrib} "$bundle/sbom"
 
-# This plugin has its own workspace. It is built in the meantime, because link-time optimisation uses only one core.
+# This plugin has its own workspace. It is built in the meantime, because link-time optimisation uses only one
+# core.
 if [[ $plugins == *ec2* ]]; then
     compile rustc --manifest-path strategy-ec2/Cargo.toml --target-dir "$build/dist-ec2" \
         --lib --crate-type cdylib &
     ec2=$!
 fi
-# Both commands enable the same features, so each dependency is compiled once. The plugins come first: as dependencies
-# of the bundle, they would get no list of crates.
+# Both commands enable the same features, so each dependency is compiled once. The plugins come first: as
+# dependencies of the bundle, they would get no list of crates.
 compile build --package cluster-host --package man-pages --package 'strategy-*'
 # shellcheck disable=SC2086
 compile rustc --package cluster-host-bundle --bin cluster-host-bundle -- $static

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints the path of the server of moto, which simulates the services of Amazon. Installs it with pip if it is missing.
-# All clones of this repository share the installation.
+# Prints the path of the server of moto, which simulates the services of Amazon. Installs it with pip if it is
+# missing. All clones of this repository share the installation.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs commands of Cargo, for example: scripts/setup-cargo.sh deny deb. A command that is already installed is not
-# changed, whatever its version is.
+# Installs commands of Cargo, for example: scripts/setup-cargo.sh deny deb. A command that is already
+# installed is not changed, whatever its version is.
 set -euo pipefail
 
 # The bash of macOS has no associative arrays.

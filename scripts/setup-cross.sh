@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Installs the tools that build for other platforms into target/cross/: Rust with the standard libraries of these
-# platforms, the linker Zig, and cargo-zigbuild. To use the tools, put target/cross/bin first on the PATH.
+# Installs the tools that build for other platforms into target/cross/: Rust with the standard libraries of
+# these platforms, the linker Zig, and cargo-zigbuild. To use the tools, put target/cross/bin first on the
+# PATH.
 #
-# Rust comes from conda-forge if micromamba is installed, and otherwise from rustup. The other tools come from PyPI.
+# Rust comes from conda-forge if micromamba is installed, and otherwise from rustup. The other tools come from
+# PyPI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

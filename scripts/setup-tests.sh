@@ -8,7 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/tools.sh
 
-# PACKAGE...: unpacks packages and their missing dependencies. apt uses its own lists, so the system does not change.
+# PACKAGE...: unpacks packages and their missing dependencies. apt uses its own lists, so the system does not
+# change.
 unpack() {
     local state=$tools/apt file new
     local apt=(apt-get -qq -o "Dir::State::Lists=$state/lists" -o "Dir::Cache=$state" -o Debug::NoLocking=1
@@ -16,7 +17,8 @@ unpack() {
     mkdir -p "$state"/{lists,archives}/partial
     printf '#clear APT::Update::%s;\n' Pre-Invoke Post-Invoke Post-Invoke-Success >"$state/apt.conf"
     "${apt[@]}" update || return
-    # Upgrades have the installed version in brackets. A second version of a system library would break other programs.
+    # Upgrades have the installed version in brackets. A second version of a system library would break other
+    # programs.
     readarray -t new < <("${apt[@]}" install --simulate --no-install-recommends "$@" |
         awk '$1 == "Inst" && $3 !~ /^\[/ { print $2 }')
     ((${#new[@]} > 0)) && (cd "$state" && "${apt[@]}" download "${new[@]}") || return
@@ -28,8 +30,8 @@ unpack() {
     done
 }
 
-# PACKAGE...: installs the packages that are missing. Their servers are neither started nor enabled, because the tests
-# start their own. README.policy-rc.d of init-system-helpers describes the first part.
+# PACKAGE...: installs the packages that are missing. Their servers are neither started nor enabled, because
+# the tests start their own. README.policy-rc.d of init-system-helpers describes the first part.
 install_packages() {
     local package missing=()
     for package in "$@"; do
@@ -55,7 +57,8 @@ install_packages() {
     done
 }
 
-# NAME PACKAGE...: creates the environment target/real/NAME with packages of conda-forge, unless it already has them.
+# NAME PACKAGE...: creates the environment target/real/NAME with packages of conda-forge, unless it already
+# has them.
 conda_environment() {
     local prefix=${tools%/*}/real/$1
     shift

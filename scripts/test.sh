@@ -7,8 +7,9 @@
 #     rust:SET           the Rust tests with #[ignore = "make SET"]
 #     TARGET[:A,B]       a target of the Makefile, which needs A and B
 #
-# scripts/tools.sh lists the possible needs. A test is skipped if the machine lacks one of them. With STRICT=1, a
-# skipped test is a failure. cargo-nextest runs the tests if it is installed, otherwise `cargo test` does.
+# scripts/tools.sh lists the possible needs. A test is skipped if the machine lacks one of them. With
+# STRICT=1, a skipped test is a failure. cargo-nextest runs the tests if it is installed, otherwise
+# `cargo test` does.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/tools.sh
@@ -52,7 +53,8 @@ run() {
     fi
 }
 
-# Prints `NAME REASON` for each test with #[ignore]. Only a run prints the reasons, and it does not execute these tests.
+# Prints `NAME REASON` for each test with #[ignore]. Only a run prints the reasons, and it does not execute
+# these tests.
 marks() {
     local names
     readarray -t names < <("$cargo" test --tests -- --list --ignored 2>/dev/null | sed -n 's/: test$//p')

@@ -62,7 +62,8 @@ fn replaces_the_socket_of_a_killed_daemon() {
     assert_eq!(alice.members()["self"], ALICE);
 }
 
-/// Over TCP, the API is read-only. It refuses requests for other host names (DNS rebinding) and from other sites.
+/// Over TCP, the API is read-only. It refuses requests for other host names (DNS rebinding) and from other
+/// sites.
 #[test]
 fn refuses_writes_and_foreign_sites_over_tcp() {
     let lan = Lan::new();
@@ -111,8 +112,9 @@ fn other_addresses_are_refused() {
     }
 }
 
-/// A client that reconnects with its cursor receives each missed event once and in order. Applied to its old member
-/// list, the events give the current one. With a cursor of another epoch, it receives the complete member list.
+/// A client that reconnects with its cursor receives each missed event once and in order. Applied to its old
+/// member list, the events give the current one. With a cursor of another epoch, it receives the complete
+/// member list.
 #[test]
 fn a_client_that_reconnects_receives_missed_events() {
     let lan = Lan::new();
@@ -211,8 +213,8 @@ impl Following {
     }
 }
 
-/// `events --follow` prints each change when it happens. With the cursor of the last event, it continues after that
-/// event.
+/// `events --follow` prints each change when it happens. With the cursor of the last event, it continues
+/// after that event.
 #[test]
 fn events_can_be_followed_and_resumed() {
     let lan = Lan::new();
@@ -252,7 +254,8 @@ fn following_commands_end_when_their_output_is_closed() {
     }
 }
 
-/// `events --follow` prints each event once although the daemon is killed and restarted: by default, it saves its state.
+/// `events --follow` prints each event once although the daemon is killed and restarted: by default, it saves
+/// its state.
 #[test]
 fn follow_continues_after_a_restart() {
     let lan = Lan::new();
@@ -276,8 +279,8 @@ fn follow_continues_after_a_restart() {
     }
 }
 
-/// `explain` prints why a node is a member. For an unknown node, it prints the state of each topology, and its exit
-/// code is 1.
+/// `explain` prints why a node is a member. For an unknown node, it prints the state of each topology, and
+/// its exit code is 1.
 #[test]
 fn explain_prints_why_a_node_is_a_member() {
     let lan = Lan::new();

@@ -19,8 +19,8 @@ use crate::host::{BASIC, Host, Launch, Plugins, cluster_host, outcome, private_d
 const A: &str = "app@10.0.0.1";
 const B: &str = "app@10.0.0.2";
 
-/// Starts a daemon with a topology `t`. `config` are the options of the strategy, and `connect` is the connector, both
-/// as TOML.
+/// Starts a daemon with a topology `t`. `config` are the options of the strategy, and `connect` is the
+/// connector, both as TOML.
 fn start(plugins: &Plugins, strategy: &str, config: &str, connect: &str) -> Host {
     let config = format!(
         "[topologies.t]\nstrategy = \"{strategy}\"\nconnect = {connect}\nopts = {{ retry = {{ first = \"100ms\", cap = \"1s\" }} }}\n\
@@ -40,8 +40,8 @@ fn check_no_node_lost(host: &Host) {
     host.check_members_match_events();
 }
 
-/// One command lists the nodes, and others connect and disconnect them. While the list command fails, its last result
-/// stays in use.
+/// One command lists the nodes, and others connect and disconnect them. While the list command fails, its
+/// last result stays in use.
 #[test]
 fn exec_reads_nodes_from_a_command() {
     let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
@@ -74,7 +74,8 @@ fn exec_reads_nodes_from_a_command() {
     host.wait_health("t", "running", &[]);
 }
 
-/// A new version of the file takes effect immediately. If the file is missing, invalid or empty, all nodes stay.
+/// A new version of the file takes effect immediately. If the file is missing, invalid or empty, all nodes
+/// stay.
 #[test]
 fn file_reads_nodes_from_a_file() {
     let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());

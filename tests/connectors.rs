@@ -17,8 +17,8 @@ fn start(plugins: &Plugins, topologies: &str) -> Host {
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
 }
 
-/// With `tcp` and with the connector of a plugin file, a node is `up` while the connection is open. If the other side
-/// closes it, the node is `down`, and a new connection is made.
+/// With `tcp` and with the connector of a plugin file, a node is `up` while the connection is open. If the
+/// other side closes it, the node is `down`, and a new connection is made.
 #[test]
 fn tcp_built_in_and_from_a_file() {
     let plugins = Plugins::with(&[FAULTY, TCP_CONNECTOR]);
@@ -48,8 +48,8 @@ fn tcp_built_in_and_from_a_file() {
     }
 }
 
-/// A node that does not respond stays `discovered`. The connector tries again, but the same error causes only one
-/// event.
+/// A node that does not respond stays `discovered`. The connector tries again, but the same error causes only
+/// one event.
 #[test]
 fn tcp_tries_again_until_the_node_responds() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -76,8 +76,8 @@ fn tcp_tries_again_until_the_node_responds() {
     host.wait_up(&[APP, SELF]);
 }
 
-/// Creates a script that logs its arguments, and fails for nodes whose name begins with `bad`. Returns an `exec`
-/// connector that uses it, and a function that returns the logged arguments.
+/// Creates a script that logs its arguments, and fails for nodes whose name begins with `bad`. Returns an
+/// `exec` connector that uses it, and a function that returns the logged arguments.
 fn logging_script(directory: &Path) -> (String, impl Fn() -> Vec<String>) {
     let (script, journal) = (directory.join("connect.sh"), directory.join("journal"));
     let text = format!(
@@ -95,8 +95,9 @@ fn logging_script(directory: &Path) -> (String, impl Fn() -> Vec<String>) {
     (connect, move || fs::read_to_string(&journal).unwrap().lines().map(str::to_owned).collect())
 }
 
-/// The last argument of a command is the node name. Its exit code is the result, and its standard error is the reason
-/// of a failure. The local node is not connected, and no node is disconnected when the daemon stops.
+/// The last argument of a command is the node name. Its exit code is the result, and its standard error is
+/// the reason of a failure. The local node is not connected, and no node is disconnected when the daemon
+/// stops.
 #[test]
 fn exec_connects_nodes_with_commands() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -119,8 +120,8 @@ fn exec_connects_nodes_with_commands() {
     assert!(!journal.iter().any(|call| call.contains(SELF) || call.starts_with("disconnect")), "{journal:?}");
 }
 
-/// The command disconnects a node that leaves. The next listing shows a lost connection, and the command makes it
-/// again.
+/// The command disconnects a node that leaves. The next listing shows a lost connection, and the command
+/// makes it again.
 #[test]
 fn exec_disconnects_and_notices_lost_connections() {
     let lan = Lan::with(Plugins::with(&[GOSSIP]));
@@ -148,8 +149,8 @@ fn exec_disconnects_and_notices_lost_connections() {
     alice.wait_for("the next connection to carol", || (connects() >= 2).then_some(()));
 }
 
-/// A node that two topologies report is one member. It stays until neither reports it, and it is up only while the
-/// topology that has a connector is connected to it.
+/// A node that two topologies report is one member. It stays until neither reports it, and it is up only
+/// while the topology that has a connector is connected to it.
 #[test]
 fn a_node_of_two_topologies_is_one_member() {
     let plugins = Plugins::with(&[BASIC, FAULTY]);

@@ -1,4 +1,5 @@
-//! The recipe of `docs/strategies/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second machine.
+//! The recipe of `docs/strategies/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second
+//! machine.
 
 use std::{fs, net::TcpListener, path::Path, time::Duration};
 
@@ -64,7 +65,8 @@ fn put(port: u16, path: &str, body: &Value) -> Value {
 }
 
 impl Instance {
-    /// Registers an instance with a check that the test sets. `own` is its address, if not that of its machine.
+    /// Registers an instance with a check that the test sets. `own` is its address, if not that of its
+    /// machine.
     fn register(agent: u16, own: &str, status: &str) -> Self {
         let machine = if agent == SERVER { "127.0.0.1" } else { "127.0.0.2" };
         let address = if own.is_empty() { machine } else { own };

@@ -1,5 +1,5 @@
-//! Compares the responses of the HTTP API with its description `cluster-host/src/api/openapi.json`. A status, content
-//! type or JSON key that is not described there is an error.
+//! Compares the responses of the HTTP API with its description `cluster-host/src/api/openapi.json`. A status,
+//! content type or JSON key that is not described there is an error.
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
@@ -37,8 +37,8 @@ pub(crate) fn check_event(event: &Value) -> Result<(), String> {
     conforms("an event", &json!({ "$ref": format!("#/components/schemas/{name}") }), event)
 }
 
-/// Returns the described content of a response. Error responses of unknown paths have the same content as those of
-/// other paths.
+/// Returns the described content of a response. Error responses of unknown paths have the same content as
+/// those of other paths.
 fn described(method: &str, path: &str, status: u16) -> Option<&'static Value> {
     let path = path.split('?').next()?;
     let matches = |template: &str| {
@@ -88,8 +88,8 @@ fn conforms(what: &str, schema: &Value, body: &Value) -> Result<(), String> {
     }
 }
 
-/// Returns the schema with `additionalProperties: false` in each object. Clients must ignore unknown keys, but this
-/// test must find keys that are not described.
+/// Returns the schema with `additionalProperties: false` in each object. Clients must ignore unknown keys,
+/// but this test must find keys that are not described.
 fn strict(schema: &Value) -> Value {
     match schema {
         Value::Object(fields) => {

@@ -38,7 +38,8 @@ fn prints_the_first_result_as_text_or_json() {
     assert_eq!((code, out.lines().next()), (Some(0), Some("complete view: 1 node")));
 }
 
-/// Without a discovery result, the exit code is 1 and the reason is printed, even if the strategy blocks its thread.
+/// Without a discovery result, the exit code is 1 and the reason is printed, even if the strategy blocks its
+/// thread.
 #[test]
 fn prints_the_reason_when_nothing_is_found() {
     for (strategy, config, timeout, reason) in [
@@ -71,7 +72,8 @@ fn prints_all_errors_of_the_config() {
     }
 }
 
-/// `discover gossip` finds only the nodes of the cluster that `--cluster` names. It listens until the time-out.
+/// `discover gossip` finds only the nodes of the cluster that `--cluster` names. It listens until the
+/// time-out.
 #[test]
 fn gossip_finds_only_nodes_of_the_named_cluster() {
     let lan = Lan::new();

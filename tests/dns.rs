@@ -83,8 +83,8 @@ fn finds_nodes_by_a_dns_name() {
     }
 }
 
-/// While the name server does not respond, the topology is `degraded` and all nodes stay connected. After its restart,
-/// changed records take effect.
+/// While the name server does not respond, the topology is `degraded` and all nodes stay connected. After its
+/// restart, changed records take effect.
 #[test]
 #[ignore = "needs knotd"]
 fn nodes_stay_connected_without_the_dns_server() {

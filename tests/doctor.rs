@@ -1,6 +1,6 @@
-//! `cluster-host doctor` finds the cause of a problem, and suggests a fix. Tests that need Erlang nodes, network
-//! namespaces, a name server or an API server are in the other files of `doctor/`, which `erlang::`, `lab::`, `dns::`
-//! and `kubernetes::` include.
+//! `cluster-host doctor` finds the cause of a problem, and suggests a fix. Tests that need Erlang nodes,
+//! network namespaces, a name server or an API server are in the other files of `doctor/`, which `erlang::`,
+//! `lab::`, `dns::` and `kubernetes::` include.
 
 mod daemon;
 mod network;
@@ -100,8 +100,8 @@ impl Report {
         self
     }
 
-    /// Checks that `doctor` found a problem. `expected` has all failed checks and warnings with their fixes, and the
-    /// summary.
+    /// Checks that `doctor` found a problem. `expected` has all failed checks and warnings with their fixes,
+    /// and the summary.
     #[track_caller]
     pub(crate) fn check(&self, expected: &Expect) {
         expected.assert_eq(&self.text());
@@ -155,8 +155,8 @@ fn without_times(text: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// The output has the checks, a fix for each failed one, and a summary in the last line. Without a terminal, it has no
-/// escape sequences.
+/// The output has the checks, a fix for each failed one, and a summary in the last line. Without a terminal,
+/// it has no escape sequences.
 #[test]
 fn prints_checks_fixes_and_a_summary() {
     let plugins = crate::host::Plugins::with(&[crate::host::BASIC]);

@@ -1,5 +1,5 @@
-//! Erlang nodes, each with a daemon: the connector `erlang`, and the strategies that query epmd. The nodes run
-//! unchanged OTP, and report their own view of the cluster.
+//! Erlang nodes, each with a daemon: the connector `erlang`, and the strategies that query epmd. The nodes
+//! run unchanged OTP, and report their own view of the cluster.
 //!
 //! Each test has its own epmd, so nodes of different tests can have the same name.
 

@@ -31,8 +31,8 @@ strategy = "gossip"
 connect = "none"
 "#;
 
-/// `check` prints one line for each error, with the file and the line number. For an unknown key, it suggests a
-/// similar one.
+/// `check` prints one line for each error, with the file and the line number. For an unknown key, it suggests
+/// a similar one.
 #[test]
 fn check_prints_all_errors_with_their_line_numbers() {
     let config = r#"cluser = "test"
@@ -101,8 +101,8 @@ fn check_warns_about_connections_without_a_secret() {
     assert!(!text.contains("warning"), "{text}");
 }
 
-/// `check --json` prints a single JSON object, even if the file is not valid TOML. The exit codes are the same as
-/// without `--json`.
+/// `check --json` prints a single JSON object, even if the file is not valid TOML. The exit codes are the
+/// same as without `--json`.
 #[test]
 fn check_prints_json() {
     let json = |config: &str| -> (Option<i32>, Value) {

@@ -59,7 +59,8 @@ pub(crate) fn check_steady(host: &Host) {
     host.check_members_match_events();
 }
 
-/// If a strategy panics, fails or suddenly reports no nodes, all nodes stay up: its own and those of other topologies.
+/// If a strategy panics, fails or suddenly reports no nodes, all nodes stay up: its own and those of other
+/// topologies.
 #[test]
 fn a_broken_strategy_costs_no_node() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -85,7 +86,8 @@ fn a_broken_strategy_costs_no_node() {
     }
 }
 
-/// When a strategy ends, the topology, its event and the log have the reason, including the message of a panic.
+/// When a strategy ends, the topology, its event and the log have the reason, including the message of a
+/// panic.
 #[test]
 fn reports_why_a_strategy_ended() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -110,8 +112,8 @@ fn reports_why_a_strategy_ended() {
     }
 }
 
-/// A topology stops after `max_restarts` restarts within `max_seconds`. Its nodes stay, and other topologies are not
-/// affected.
+/// A topology stops after `max_restarts` restarts within `max_seconds`. Its nodes stay, and other topologies
+/// are not affected.
 #[test]
 fn gives_up_after_too_many_restarts() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -139,8 +141,8 @@ fn stops_without_waiting_for_a_strategy() {
     }
 }
 
-/// If a strategy reports more than `members_max` nodes, the topology takes as many as the limit allows, and shows the
-/// reason.
+/// If a strategy reports more than `members_max` nodes, the topology takes as many as the limit allows, and
+/// shows the reason.
 #[test]
 fn members_max_limits_one_topology() {
     let plugins = Plugins::with(&[FAULTY]);

@@ -160,8 +160,8 @@ fn a_node_that_stops_is_removed_immediately() {
     }
 }
 
-/// Daemons respond to a new node immediately, so a cluster forms within milliseconds. Their next regular heartbeat is
-/// an hour later.
+/// Daemons respond to a new node immediately, so a cluster forms within milliseconds. Their next regular
+/// heartbeat is an hour later.
 #[test]
 fn responds_to_new_nodes_immediately() {
     let lan = Lan::new();
@@ -244,8 +244,8 @@ fn ignores_nodes_outside_of_the_allowed_networks() {
     eve.wait_up(&all);
 }
 
-/// Regular heartbeats are an hour apart, so only a requested one can allow the second connection. The service of a node
-/// has no connection to other nodes, so its daemon does not detect the loss.
+/// Regular heartbeats are an hour apart, so only a requested one can allow the second connection. The service
+/// of a node has no connection to other nodes, so its daemon does not detect the loss.
 #[test]
 fn a_lost_connection_is_made_again_without_a_regular_heartbeat() {
     let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());

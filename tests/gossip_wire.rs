@@ -62,8 +62,8 @@ fn listening(lan: &Lan, secret: Option<&str>) -> Host {
     host
 }
 
-/// For each recorded heartbeat, the daemon has the member to which libcluster would connect. Encrypted heartbeats need
-/// the right secret.
+/// For each recorded heartbeat, the daemon has the member to which libcluster would connect. Encrypted
+/// heartbeats need the right secret.
 #[test]
 fn accepts_recorded_heartbeats_of_libcluster() {
     let long = "n".repeat(200) + "@127.0.0.1";
@@ -71,8 +71,8 @@ fn accepts_recorded_heartbeats_of_libcluster() {
     let cjk = "日".repeat(245) + "@127.0.0.1";
     let plain: [&str; 7] = ["a@127.0.0.1", "a@b.c", &long, &longest, "n1@höst.local", "n1@日本.local", &cjk];
     let files = fixtures("gossip");
-    // Not accepted without a secret: encrypted heartbeats, one of an Erlang node without a name, and two that no node
-    // sends.
+    // Not accepted without a secret: encrypted heartbeats, one of an Erlang node without a name, and two that
+    // no node sends.
     let ignored = ["secret", "nonode", "compressed", "trailing-bytes"];
     let count = files.iter().filter(|(file, _)| !ignored.iter().any(|part| file.contains(part))).count();
     let expected: [(Option<&str>, &[&str], usize); 4] = [
@@ -97,8 +97,8 @@ fn accepts_recorded_heartbeats_of_libcluster() {
     }
 }
 
-/// Returns how many heartbeats of other senders the daemon has accepted, and how many datagrams of them it has
-/// received.
+/// Returns how many heartbeats of other senders the daemon has accepted, and how many datagrams of them it
+/// has received.
 fn counts(host: &Host) -> (u64, u64) {
     let topology = host.topology("lan");
     let own = ["datagrams_own", "datagrams_sent", "datagrams_for_libcluster"];
@@ -129,7 +129,8 @@ fn bad_datagrams_increment_one_counter() {
     }
 }
 
-/// Without `secret`, `authenticated_gossip` uses the cookie of the connector, so their cookie options must be equal.
+/// Without `secret`, `authenticated_gossip` uses the cookie of the connector, so their cookie options must be
+/// equal.
 #[test]
 fn check_requires_one_cookie_for_strategy_and_connector() {
     let check = |config: &str| {

@@ -1,5 +1,5 @@
-//! Tests of the guide, which is `README.md` and the pages in `docs/`. They run its commands and compare the output,
-//! check its configurations, follow its links, and run its examples.
+//! Tests of the guide, which is `README.md` and the pages in `docs/`. They run its commands and compare the
+//! output, check its configurations, follow its links, and run its examples.
 //!
 //! | block | test |
 //! |---|---|
@@ -16,8 +16,9 @@
 //!
 //! In `text`, times and long numbers may differ, and `…` stands for any text.
 //!
-//! Readers do not see the block from `<!-- sh` to `-->`. It creates what they already have, such as a second machine,
-//! and never contains a step that they need. Each page starts after `make install`. `$GUIDE_SOURCE` is the repository.
+//! Readers do not see the block from `<!-- sh` to `-->`. It creates what they already have, such as a second
+//! machine, and never contains a step that they need. Each page starts after `make install`. `$GUIDE_SOURCE`
+//! is the repository.
 
 mod examples;
 mod libcluster;
@@ -46,7 +47,8 @@ fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Returns the paths of the Markdown files in a directory of the repository and below it, without build results.
+/// Returns the paths of the Markdown files in a directory of the repository and below it, without build
+/// results.
 fn markdown_files(directory: &str) -> Vec<String> {
     let mut files = Vec::new();
     for entry in fs::read_dir(repository().join(directory)).unwrap().map(Result::unwrap) {

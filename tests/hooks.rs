@@ -81,9 +81,9 @@ fn wait_done(host: &Host, name: &str) {
     host.wait_for("the hook to process all events", || (hook(host, name)["lag"] == 0).then_some(()));
 }
 
-/// Returns the member list that results from the documents that a hook received. Repeated documents and late ones of
-/// an earlier daemon are ignored. Fails if a document is missing between two of the same epoch, except before a
-/// resync.
+/// Returns the member list that results from the documents that a hook received. Repeated documents and late
+/// ones of an earlier daemon are ignored. Fails if a document is missing between two of the same epoch,
+/// except before a resync.
 fn apply(documents: &[Value]) -> BTreeMap<String, Value> {
     let mut members = BTreeMap::new();
     let mut last: Option<(&str, u64)> = None;
@@ -127,8 +127,8 @@ fn check_documents(host: &Host, documents: &[Value]) {
     assert_eq!(&members, answer["members"].as_array().unwrap(), "{}", host.log());
 }
 
-/// A command and a server receive all events, from the first one. `hooks` shows how many events each hook has not
-/// processed yet.
+/// A command and a server receive all events, from the first one. `hooks` shows how many events each hook has
+/// not processed yet.
 #[test]
 fn commands_and_servers_receive_all_events() {
     let fixture = Fixture::new();
@@ -155,7 +155,8 @@ fn commands_and_servers_receive_all_events() {
     assert_eq!(names, ["NAME LAG", "documents 0", "post 0"]);
 }
 
-/// `hooks` shows why a hook fails, and the API when the next attempt is. A reload restarts only changed hooks.
+/// `hooks` shows why a hook fails, and the API when the next attempt is. A reload restarts only changed
+/// hooks.
 #[test]
 fn a_reload_fixes_a_failing_hook() {
     let fixture = Fixture::new();
@@ -194,8 +195,8 @@ fn a_reload_fixes_a_failing_hook() {
     assert_eq!(host.get("/v1/hooks")["hooks"].as_array().unwrap().len(), 1);
 }
 
-/// Replaces all nodes this number of times, and returns the memory of the daemon in KiB after each round. Three hooks
-/// hang, fail or cannot start, but the fourth receives each event.
+/// Replaces all nodes this number of times, and returns the memory of the daemon in KiB after each round.
+/// Three hooks hang, fail or cannot start, but the fourth receives each event.
 fn run_with_broken_hooks(rounds: usize) -> Vec<u64> {
     /// Number of nodes that each round adds. It removes those of the previous round.
     const NODES: usize = 200;
@@ -234,7 +235,8 @@ fn a_broken_hook_delays_no_other_hook() {
     run_with_broken_hooks(3);
 }
 
-/// Events that a broken hook has not received use no additional memory: the event log keeps only the last 16,384.
+/// Events that a broken hook has not received use no additional memory: the event log keeps only the last
+/// 16,384.
 #[test]
 #[ignore = "make soak"]
 fn broken_hooks_cost_no_memory() {
@@ -243,8 +245,8 @@ fn broken_hooks_cost_no_memory() {
     assert!(kib < 10.0, "{kib} KiB more in each round: {memory:?}");
 }
 
-/// When the daemon stops, running hooks finish. After the restart, hooks receive the events that failed before, in
-/// order.
+/// When the daemon stops, running hooks finish. After the restart, hooks receive the events that failed
+/// before, in order.
 #[test]
 fn hooks_continue_after_a_restart() {
     let fixture = Fixture::new();

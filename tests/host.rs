@@ -1,7 +1,7 @@
 //! A `cluster-host` process under test.
 //!
-//! A thread receives all its events, applies them to a copy of the member list, and checks them. Tests wait for a
-//! condition of this copy instead of sleeping.
+//! A thread receives all its events, applies them to a copy of the member list, and checks them. Tests wait
+//! for a condition of this copy instead of sleeping.
 
 mod feed;
 
@@ -75,8 +75,8 @@ impl Plugins {
     }
 }
 
-/// Returns the path of a plugin file of this workspace. Cargo builds it next to the test program, because its crate is
-/// a dev-dependency.
+/// Returns the path of a plugin file of this workspace. Cargo builds it next to the test program, because its
+/// crate is a dev-dependency.
 pub(crate) fn built(file: &str) -> PathBuf {
     let path = std::env::current_exe().unwrap().with_file_name(file);
     assert!(path.exists(), "{} is missing; run the tests with `cargo test`, which builds it", path.display());
@@ -106,8 +106,8 @@ impl Host {
         Self { launch, process, follower, scratch }
     }
 
-    /// Starts a daemon that has ended again, with the same configuration. Without a directory in the configuration, it
-    /// has no saved state.
+    /// Starts a daemon that has ended again, with the same configuration. Without a directory in the
+    /// configuration, it has no saved state.
     pub(crate) fn restart(&mut self) {
         drop(fs::remove_dir_all(state_home(self.scratch.path())));
         self.restart_with_state();
@@ -131,8 +131,8 @@ impl Host {
         line.split_whitespace().next().unwrap().parse().unwrap()
     }
 
-    /// Returns the number of open file descriptors. Only root may list them, but newer kernels report their number as
-    /// the size of the directory.
+    /// Returns the number of open file descriptors. Only root may list them, but newer kernels report their
+    /// number as the size of the directory.
     pub(crate) fn descriptors(&self) -> u64 {
         match fs::metadata(self.proc("fd")).unwrap().len() {
             0 => fs::read_dir(self.proc("fd")).unwrap().count() as u64,
@@ -279,8 +279,8 @@ impl Host {
         self.wait(&what, |view| view.members.len() == nodes.len() && view.up() == nodes);
     }
 
-    /// Returns the members and events, including everything that the API has shown before this call. If the daemon
-    /// does not respond, returns what was received so far.
+    /// Returns the members and events, including everything that the API has shown before this call. If the
+    /// daemon does not respond, returns what was received so far.
     pub(crate) fn view(&self) -> View {
         let answer = self.try_get("/v1/members").ok();
         let shown = answer.and_then(|answer| answer["revision"].as_u64()).unwrap_or_default();
@@ -297,7 +297,8 @@ impl Host {
         self.feed().lock().clone()
     }
 
-    /// Checks that the received events, applied in order, give the members that the API shows at the same revision.
+    /// Checks that the received events, applied in order, give the members that the API shows at the same
+    /// revision.
     #[track_caller]
     pub(crate) fn check_members_match_events(&self) {
         self.wait_for("events and members of the same revision", || {

@@ -60,7 +60,8 @@ fn assert_no_cycle(mut remaining: BTreeMap<ModulePath, BTreeSet<ModulePath>>) {
     );
 }
 
-/// Returns the files that each file imports from. An item that a module re-exports belongs to the file that defines it.
+/// Returns the files that each file imports from. An item that a module re-exports belongs to the file that
+/// defines it.
 fn imports(package: &str) -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
     let mut files = BTreeMap::new();
     read_directory(

@@ -1,5 +1,5 @@
-//! The strategy `kubernetes` in a running daemon, with a simulated API server on loopback: access, discovery, and
-//! error messages.
+//! The strategy `kubernetes` in a running daemon, with a simulated API server on loopback: access, discovery,
+//! and error messages.
 
 mod access;
 mod cluster;
@@ -66,8 +66,8 @@ impl Site {
         )
     }
 
-    /// Starts the daemon of the node `app@127.0.0.1`, with these additional options of the strategy. It makes no
-    /// connections.
+    /// Starts the daemon of the node `app@127.0.0.1`, with these additional options of the strategy. It makes
+    /// no connections.
     fn start(&self, options: &str) -> Host {
         self.start_with_access(&self.access_options(), options)
     }
@@ -101,8 +101,8 @@ impl Site {
     }
 }
 
-/// Returns the configuration of a daemon with a topology `t`. `topology` are lines of the topology, and `options` are
-/// options of the strategy.
+/// Returns the configuration of a daemon with a topology `t`. `topology` are lines of the topology, and
+/// `options` are options of the strategy.
 fn config(node: &str, topology: &str, options: &str) -> String {
     format!(
         "[node]\nname = \"{node}\"\n[topologies.t]\nstrategy = \"kubernetes\"\n{topology}\n\
@@ -137,7 +137,8 @@ fn address(node: &str) -> &str {
     node.split_once('@').unwrap().1
 }
 
-/// Waits until the topology has this health, and its reason and help contain all these parts. Returns this text.
+/// Waits until the topology has this health, and its reason and help contain all these parts. Returns this
+/// text.
 #[track_caller]
 fn wait_health(host: &Host, health: &str, parts: &[&str]) -> String {
     let matches = |reason: &str| {

@@ -1,5 +1,5 @@
-//! A simulated network of machines. Each machine is a network namespace with the address 10.77.0.N. All are connected
-//! to one switch, which can be split into two halves.
+//! A simulated network of machines. Each machine is a network namespace with the address 10.77.0.N. All are
+//! connected to one switch, which can be split into two halves.
 //!
 //! ```text
 //!   n1 n2 …        … n50        network namespaces, eth0 = 10.77.0.N
@@ -7,9 +7,10 @@
 //!   [left ]==trunk==[right]     bridges; without the trunk, the network is partitioned
 //! ```
 //!
-//! Such a test starts itself again with `unshare`, as root of its own user namespace. So it needs no root, and the
-//! kernel removes the network when the test ends. Packets are dropped by nftables where a machine receives them,
-//! because each distribution has nftables, but not netem. nftables also counts the dropped packets.
+//! Such a test starts itself again with `unshare`, as root of its own user namespace. So it needs no root,
+//! and the kernel removes the network when the test ends. Packets are dropped by nftables where a machine
+//! receives them, because each distribution has nftables, but not netem. nftables also counts the dropped
+//! packets.
 
 mod black_hole;
 #[path = "doctor/lab.rs"]
@@ -57,7 +58,8 @@ pub(crate) fn run<F: FnOnce(&Lab)>(hosts: usize, body: F) {
     fs::write(end, "").unwrap();
 }
 
-/// Runs the test that contains this closure again, in new namespaces. `closure` is the type name of the closure.
+/// Runs the test that contains this closure again, in new namespaces. `closure` is the type name of the
+/// closure.
 fn enter(closure: &str) {
     let test = closure.strip_suffix("::{{closure}}").and_then(|test| test.split_once("::"));
     let (_, test) = test.unwrap_or_else(|| panic!("{closure} must be a closure in a test function"));
@@ -74,8 +76,8 @@ fn enter(closure: &str) {
         .output()
         .unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    // `make test` finds failed tests by their headings in the output. The indentation hides the heading of the inner
-    // test.
+    // `make test` finds failed tests by their headings in the output. The indentation hides the heading of
+    // the inner test.
     let text = |bytes: &[u8]| text(bytes).lines().map(|line| format!("  {line}\n")).collect::<String>();
     let (out, errors) = (text(&output.stdout), text(&output.stderr));
     assert!(
@@ -115,7 +117,8 @@ fn namespaces() -> &'static [&'static str] {
     );
 }
 
-/// Returns the search path with the directories of administration tools, which are often missing in the PATH of users.
+/// Returns the search path with the directories of administration tools, which are often missing in the PATH
+/// of users.
 fn path() -> String {
     format!("{}:/usr/sbin:/sbin", env::var("PATH").unwrap_or_default())
 }
@@ -126,7 +129,8 @@ impl Lab {
         tool("mount", &["-t", "tmpfs", "tmpfs", "/run"], "");
         let mut links = String::from("link set lo up\n");
         for bridge in ["left", "right"] {
-            // No machine sends IGMP reports here, so a bridge with multicast snooping would forward no multicast.
+            // No machine sends IGMP reports here, so a bridge with multicast snooping would forward no
+            // multicast.
             writeln!(links, "link add name {bridge} type bridge mcast_snooping 0\nlink set {bridge} up")
                 .unwrap();
         }
@@ -177,8 +181,8 @@ impl Lab {
         hosts.into_iter().map(|host| self.node(host)).collect()
     }
 
-    /// Starts a daemon with a topology `lan`. `line` is an additional line of the topology, and `options` are options
-    /// of its strategy.
+    /// Starts a daemon with a topology `lan`. `line` is an additional line of the topology, and `options` are
+    /// options of its strategy.
     pub(crate) fn start(&self, host: usize, options: &str, line: &str) -> Host {
         let node = self.node(host);
         let config = format!(

@@ -20,7 +20,8 @@ impl Lan {
         Self { port: free_port(), plugins }
     }
 
-    /// Returns a configuration with a topology `lan`. `options` are additional lines for the options of its strategy.
+    /// Returns a configuration with a topology `lan`. `options` are additional lines for the options of its
+    /// strategy.
     pub(crate) fn config(&self, node: &str, options: &str) -> String {
         let port = self.port;
         format!(

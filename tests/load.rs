@@ -9,7 +9,8 @@ const FILES: &str = "--nofile=100:300";
 const CLIENTS: usize = 320;
 const NODES: u8 = 60;
 
-/// The API uses at most half of the files that the daemon may open, after the daemon has raised its soft limit.
+/// The API uses at most half of the files that the daemon may open, after the daemon has raised its soft
+/// limit.
 #[test]
 fn a_flood_of_clients_leaves_files_for_connections_to_nodes() {
     let service = TcpListener::bind("0.0.0.0:0").unwrap();

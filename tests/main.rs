@@ -1,5 +1,5 @@
-//! End-to-end tests. They run the `cluster-host` program with real plugin files, sockets, network namespaces and
-//! Erlang nodes, and use only its command line, its HTTP API and its network protocols.
+//! End-to-end tests. They run the `cluster-host` program with real plugin files, sockets, network namespaces
+//! and Erlang nodes, and use only its command line, its HTTP API and its network protocols.
 //!
 //! A test that needs a tool or a permission names it in `#[ignore]`. CONTRIBUTING.md describes these marks.
 #![cfg(test)]

@@ -174,8 +174,8 @@ fn references_between_manifests_are_valid() {
     );
 }
 
-/// `cluster-host` is a native sidecar without root and capabilities, and its file system is read-only. The probes use
-/// the port that it listens on. Both containers have the same cookie.
+/// `cluster-host` is a native sidecar without root and capabilities, and its file system is read-only. The
+/// probes use the port that it listens on. Both containers have the same cookie.
 #[test]
 fn the_sidecar_has_no_privileges_and_working_probes() {
     let pod = Manifests::read().pod();
@@ -217,7 +217,8 @@ fn the_sidecar_has_no_privileges_and_working_probes() {
     assert!(dockerfile.contains(&format!("\nUSER {USER}:{USER}\n")));
 }
 
-/// The Role is the same in the manifests, in the documentation, and in the error message about missing permissions.
+/// The Role is the same in the manifests, in the documentation, and in the error message about missing
+/// permissions.
 #[test]
 fn the_role_is_the_same_everywhere() {
     let rules = |document: &Value| -> Vec<PolicyRule> { typed::<Role>(document).rules.unwrap() };
@@ -227,7 +228,8 @@ fn the_role_is_the_same_everywhere() {
     assert_eq!(expected, rules(&Manifests::quick_start().0["Role"]));
 }
 
-/// The command of each manifest starts the daemon without a warning, among the files that the Dockerfile installs.
+/// The command of each manifest starts the daemon without a warning, among the files that the Dockerfile
+/// installs.
 #[test]
 #[ignore = "needs make"]
 fn each_manifest_starts_in_the_layout_of_the_image() {

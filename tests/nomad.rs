@@ -1,4 +1,5 @@
-//! The job and the recipes of `docs/strategies/nomad.md` with Nomad 1.11.3, which has ACLs and runs the tasks itself.
+//! The job and the recipes of `docs/strategies/nomad.md` with Nomad 1.11.3, which has ACLs and runs the tasks
+//! itself.
 
 use std::{
     env,
@@ -78,7 +79,8 @@ fn start_nomad(directory: &Path, plugins: &Plugins) -> Process {
     agent
 }
 
-/// Runs a command of Nomad in the namespace `prod`. `input` is the content of the file that is its last argument.
+/// Runs a command of Nomad in the namespace `prod`. `input` is the content of the file that is its last
+/// argument.
 #[track_caller]
 fn nomad(arguments: &str, input: Option<&str>) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -65,7 +65,8 @@ fn config(topology: &str, port: u16) -> String {
     )
 }
 
-/// The daemon reports that its API responds, the start and result of each reload, watchdog messages, and its stop.
+/// The daemon reports that its API responds, the start and result of each reload, watchdog messages, and its
+/// stop.
 #[test]
 fn notifies_the_service_manager_of_start_reload_and_stop() {
     let (manager, plugins) = (Manager::new(), Plugins::with(&[GOSSIP]));

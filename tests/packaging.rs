@@ -85,7 +85,8 @@ fn completions_work_in_zsh() {
     assert!(text.starts_with("_cluster-host\n") && text.contains("members"), "{text}");
 }
 
-/// `systemd-analyze` finds no error in the unit, and its exposure is below the limit that the documentation names.
+/// `systemd-analyze` finds no error in the unit, and its exposure is below the limit that the documentation
+/// names.
 #[test]
 #[ignore = "make test-all"]
 fn the_unit_is_valid_and_well_protected() {

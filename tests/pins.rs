@@ -1,5 +1,5 @@
-//! `[plugins]`: a lock file and signatures decide which plugin files are loaded. Each error suggests the command that
-//! fixes it.
+//! `[plugins]`: a lock file and signatures decide which plugin files are loaded. Each error suggests the
+//! command that fixes it.
 
 use std::{
     fs::{self, Permissions},
@@ -46,8 +46,8 @@ impl Fixture {
         fs::write(self.path("host.toml"), text).unwrap();
     }
 
-    /// Runs a command with this configuration. Returns the exit code and the output, in which PLUGINS and DIR stand
-    /// for the directories.
+    /// Runs a command with this configuration. Returns the exit code and the output, in which PLUGINS and DIR
+    /// stand for the directories.
     fn run(&self, command: &[&str]) -> (Option<i32>, String) {
         let config = self.path("host.toml");
         let plugins = self.plugins.path();
@@ -134,8 +134,8 @@ fn version_field() -> usize {
     std::mem::offset_of!(Handshake, version) - std::mem::offset_of!(Handshake, plugin)
 }
 
-/// If a plugin file or the lock file is refused, the error suggests a command, and after this command the file is
-/// accepted.
+/// If a plugin file or the lock file is refused, the error suggests a command, and after this command the
+/// file is accepted.
 #[test]
 fn suggested_commands_fix_refused_files() {
     let fixture = Fixture::with(&[FAULTY]);
@@ -172,8 +172,8 @@ fn suggested_commands_fix_refused_files() {
     fixture.check_good();
 }
 
-/// The lock file has all plugins of the directory, and is always the same for the same files. It is written only if
-/// all of them can be loaded. With `--add`, earlier entries stay.
+/// The lock file has all plugins of the directory, and is always the same for the same files. It is written
+/// only if all of them can be loaded. With `--add`, earlier entries stay.
 #[test]
 fn plugins_lock_writes_the_lock_file() {
     let fixture = Fixture::with(&[GOSSIP, FAULTY]);
@@ -270,8 +270,9 @@ fn plugins_inspect_describes_a_plugin_file() {
     assert!(errors.contains("world-writable"), "{errors}");
 }
 
-/// After an upgrade of the plugin file, but not of the lock file, the running daemon keeps the old version and logs the
-/// command that approves the new one. That command makes the daemon use it, and no node is disconnected.
+/// After an upgrade of the plugin file, but not of the lock file, the running daemon keeps the old version
+/// and logs the command that approves the new one. That command makes the daemon use it, and no node is
+/// disconnected.
 #[test]
 fn a_running_daemon_waits_for_the_lock() {
     let fixture = Fixture::with(&[GOSSIP]);
@@ -294,7 +295,8 @@ fn a_running_daemon_waits_for_the_lock() {
     }
 }
 
-/// Without approval, the daemon does not start with a new plugin file. It prints the command that approves the file.
+/// Without approval, the daemon does not start with a new plugin file. It prints the command that approves
+/// the file.
 #[test]
 fn a_restarted_daemon_needs_the_lock() {
     let fixture = Fixture::with(&[GOSSIP]);
@@ -313,8 +315,8 @@ fn a_restarted_daemon_needs_the_lock() {
 mod lab {
     use super::*;
 
-    /// Pinned plugins are loaded even if the kernel forbids to execute memory files (`vm.memfd_noexec = 2`, set for a
-    /// process namespace).
+    /// Pinned plugins are loaded even if the kernel forbids to execute memory files (`vm.memfd_noexec = 2`,
+    /// set for a process namespace).
     #[test]
     #[ignore = "needs namespaces, root"]
     fn loads_plugins_if_memory_files_are_not_executable() {

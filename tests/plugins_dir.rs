@@ -1,5 +1,5 @@
-//! Files in the plugin directory of a running daemon. `cluster-plugin/src/inspect/tests.rs` tests each kind of bad
-//! file.
+//! Files in the plugin directory of a running daemon. `cluster-plugin/src/inspect/tests.rs` tests each kind
+//! of bad file.
 
 use std::{
     fs::{self, Permissions},
@@ -27,7 +27,8 @@ fn a_bad_file_does_not_keep_good_plugins_from_working() {
     assert!(matches!(lines.as_slice(), [line] if line.contains("not a shared library")), "{text}");
 }
 
-/// If the configuration needs a plugin that is refused, `check` and `run` fail and name the file and the reason.
+/// If the configuration needs a plugin that is refused, `check` and `run` fail and name the file and the
+/// reason.
 #[test]
 fn refuses_to_start_without_a_needed_plugin() {
     let lan = Lan::with(Plugins::with(&[]));

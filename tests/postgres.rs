@@ -59,7 +59,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the daemons. From the fourth on, they have the connector `tcp`, so a closed connection causes `node_down`.
+    /// Starts the daemons. From the fourth on, they have the connector `tcp`, so a closed connection causes
+    /// `node_down`.
     fn start(plugins: &Plugins, config: &str, nodes: usize) -> Self {
         let names: Vec<_> = (1..=nodes).map(|number| format!("n{number}@127.0.0.1")).collect();
         let service = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -197,8 +198,8 @@ fn outages_of_a_minute_change_no_member() {
     long_outages(Postgres::start, POSTGRES);
 }
 
-/// The interval is so long that only notifications can be the cause. The cluster grows from two nodes to five, and
-/// shrinks again.
+/// The interval is so long that only notifications can be the cause. The cluster grows from two nodes to
+/// five, and shrinks again.
 #[test]
 #[ignore = "make test-all"]
 fn starts_and_stops_are_noticed_immediately() {

@@ -44,8 +44,9 @@ fn incarnation(host: &Host, node: &str) -> u64 {
     host.view().members[node]["incarnation"].as_u64().unwrap()
 }
 
-/// The node stays a member while the connector is not attached, and has another incarnation after its restart. When
-/// the daemon stops, it does not announce that the node leaves, because the node is still running.
+/// The node stays a member while the connector is not attached, and has another incarnation after its
+/// restart. When the daemon stops, it does not announce that the node leaves, because the node is still
+/// running.
 #[test]
 fn announces_the_local_node_only_while_the_connector_is_attached() {
     let lan = Lan::with(Plugins::with(&[GOSSIP, FAULTY]));
@@ -104,8 +105,8 @@ fn gets_the_node_name_from_the_connector() {
     assert_eq!(alice.view().members[ALICE]["self"], true);
 }
 
-/// If the connector refuses to disconnect a node that left, the topology lists the connection as unmanaged, and
-/// `explain` prints the reason.
+/// If the connector refuses to disconnect a node that left, the topology lists the connection as unmanaged,
+/// and `explain` prints the reason.
 #[test]
 fn lists_connections_that_the_connector_retains() {
     let lan = Lan::with(Plugins::with(&[GOSSIP, FAULTY]));

@@ -136,7 +136,8 @@ fn is_ready_after_the_first_successful_discovery() {
     wait_response(&host, port, "/ready", 200, "ready: 1 member is up");
 }
 
-/// A frozen daemon does not respond to probes. `wait` then fails with another exit code than for missing members.
+/// A frozen daemon does not respond to probes. `wait` then fails with another exit code than for missing
+/// members.
 #[test]
 fn probes_detect_a_frozen_daemon() {
     let lan = Lan::new();
@@ -153,8 +154,8 @@ fn probes_detect_a_frozen_daemon() {
     assert_eq!(cli(&alice, "wait --members 1"), (Some(0), "1 member is up\n".to_owned()));
 }
 
-/// `wait` can start before the daemon, and continues after a restart of the daemon. It ends when enough members are
-/// up.
+/// `wait` can start before the daemon, and continues after a restart of the daemon. It ends when enough
+/// members are up.
 #[test]
 fn wait_continues_until_enough_members_are_up() {
     let lan = Lan::new();
@@ -182,7 +183,8 @@ fn wait_continues_until_enough_members_are_up() {
     assert!(line.contains("of 5 members") && line.contains("not discovered"), "{line}");
 }
 
-/// `run` fails if the address for probes is in use or invalid. `--probe-listen` replaces the configured address.
+/// `run` fails if the address for probes is in use or invalid. `--probe-listen` replaces the configured
+/// address.
 #[test]
 fn run_fails_without_a_usable_address_for_probes() {
     let plugins = Plugins::with(&[GOSSIP]);

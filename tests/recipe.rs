@@ -1,11 +1,12 @@
-//! Runs the recipes of the guide as they are printed. These tests run in a [lab](crate::lab), where the servers have
-//! their usual ports.
+//! Runs the recipes of the guide as they are printed. These tests run in a [lab](crate::lab), where the
+//! servers have their usual ports.
 
 use std::{fs, process::Command};
 
 use crate::host::outcome;
 
-/// Returns the blocks of a page in `docs/strategies/` that begin with this text after their fence, such as `toml`.
+/// Returns the blocks of a page in `docs/strategies/` that begin with this text after their fence, such as
+/// `toml`.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let page =
         fs::read_to_string(format!("{}/../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();

@@ -1,5 +1,5 @@
-//! Reloads of the configuration and of plugin files. Only changed parts restart, no node is lost, and an invalid
-//! configuration changes nothing.
+//! Reloads of the configuration and of plugin files. Only changed parts restart, no node is lost, and an
+//! invalid configuration changes nothing.
 
 use std::{
     collections::BTreeSet,
@@ -92,7 +92,8 @@ fn adds_and_removes_topologies() {
     assert_eq!(text, "no changes\n");
 }
 
-/// The other nodes keep a node whose topology is renamed, removed next to another one, or removed and added again.
+/// The other nodes keep a node whose topology is renamed, removed next to another one, or removed and added
+/// again.
 #[test]
 fn peers_keep_a_node_whose_topology_is_replaced() {
     const ALICE: &str = "alice@127.0.0.1";
@@ -122,7 +123,8 @@ fn peers_keep_a_node_whose_topology_is_replaced() {
     check_only_lost(&bob, &[]);
 }
 
-/// Other nodes do not answer a node that they know. So the new topology has to wait for their next heartbeats.
+/// Other nodes do not answer a node that they know. So the new topology has to wait for their next
+/// heartbeats.
 #[test]
 fn a_renamed_gossip_topology_keeps_its_members() {
     let lan = Lan::new();
@@ -137,8 +139,8 @@ fn a_renamed_gossip_topology_keeps_its_members() {
     check_only_lost(&host, &[]);
 }
 
-/// After a change of the strategy's options, nodes of both results stay up. The others leave with the first new
-/// result, even if they are the majority.
+/// After a change of the strategy's options, nodes of both results stay up. The others leave with the first
+/// new result, even if they are the majority.
 #[test]
 fn a_changed_strategy_replaces_its_nodes() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -206,7 +208,8 @@ fn refuses_an_invalid_configuration() {
     assert!(code == Some(2) && errors.contains("host.toml: cannot open the file"), "{code:?} {errors}");
 }
 
-/// `reload --dry-run` prints which topologies would change and which nodes would join or leave, and changes nothing.
+/// `reload --dry-run` prints which topologies would change and which nodes would join or leave, and changes
+/// nothing.
 #[test]
 fn a_dry_run_shows_the_changes() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -246,8 +249,8 @@ fn a_dry_run_of_gossip_sends_no_heartbeats() {
     assert_eq!(other.view().events_of("node_discovered", SELF).count(), 0, "{}", other.view());
 }
 
-/// The daemon reloads when the configuration file or a symbolic link to it changes. With `watch = false`, it reloads
-/// on SIGHUP.
+/// The daemon reloads when the configuration file or a symbolic link to it changes. With `watch = false`, it
+/// reloads on SIGHUP.
 #[test]
 fn reloads_when_the_config_file_changes() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -355,8 +358,8 @@ fn a_replaced_plugin_file_restarts_its_strategies() {
     }
 }
 
-/// Topologies with the same connector options share a connector, which runs as long as one of them exists. After a
-/// change of its options, a new connector makes the connections again. Other connections stay open.
+/// Topologies with the same connector options share a connector, which runs as long as one of them exists.
+/// After a change of its options, a new connector makes the connections again. Other connections stay open.
 #[test]
 fn a_changed_connector_only_replaces_its_own_connections() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -421,8 +424,9 @@ fn changes_the_attributes_of_the_local_node() {
     }
 }
 
-/// Reloads this number of times while heartbeats arrive. No node may go down, and the event stream must be complete.
-/// Returns the memory in KiB, the number of descriptors and the number of threads after each reload.
+/// Reloads this number of times while heartbeats arrive. No node may go down, and the event stream must be
+/// complete. Returns the memory in KiB, the number of descriptors and the number of threads after each
+/// reload.
 fn reload_repeatedly(times: usize) -> [Vec<u64>; 3] {
     let lan = Lan::with(Plugins::with(&[GOSSIP, FAULTY]));
     let text = |round: usize| {

@@ -1,4 +1,5 @@
-//! Services in other languages, with real HTTP servers next to the daemons. `docs/guides/services.md` describes them.
+//! Services in other languages, with real HTTP servers next to the daemons. `docs/guides/services.md`
+//! describes them.
 
 use std::{
     fs,

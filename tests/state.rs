@@ -48,8 +48,9 @@ fn wait_running(host: &Host, nodes: &[&str]) {
     host.wait_for("the topology to run", || (host.topology("t")["health"] == "running").then_some(()));
 }
 
-/// With a state directory, a client that reconnects receives each event once, even if the daemon was killed. A restart
-/// without other changes causes events only for the topology and the local node, which has a new incarnation.
+/// With a state directory, a client that reconnects receives each event once, even if the daemon was killed.
+/// A restart without other changes causes events only for the topology and the local node, which has a new
+/// incarnation.
 #[test]
 fn clients_continue_after_a_restart() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -104,8 +105,8 @@ fn clients_receive_one_resync_without_a_state_directory() {
     assert_eq!((events.len(), &events[0]["type"]), (1, &Value::from("resync")));
 }
 
-/// A client that follows the events sees no member leave when the daemon restarts without saved state, although the source
-/// needs a second to answer.
+/// A client that follows the events sees no member leave when the daemon restarts without saved state,
+/// although the source needs a second to answer.
 #[test]
 fn no_member_leaves_when_the_daemon_restarts() {
     let plugins = Plugins::with(&[BASIC]);
@@ -146,8 +147,8 @@ fn the_first_resync_waits_for_the_heartbeats_of_other_nodes() {
     host.wait_topology("lan", "the end of the wait", |topology| topology["answered"] == true);
 }
 
-/// After a restart, the daemon connects the restored members although discovery fails. The API and `explain` show that
-/// no strategy has reported them yet.
+/// After a restart, the daemon connects the restored members although discovery fails. The API and `explain`
+/// show that no strategy has reported them yet.
 #[test]
 fn connects_restored_members_before_discovery() {
     let plugins = Plugins::with(&[BASIC]);

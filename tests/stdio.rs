@@ -98,7 +98,8 @@ fn the_parent_process_connects_the_nodes() {
     assert_eq!(parent.next("node_down")["reason"], "connection_closed");
 }
 
-/// The parent process computes a result and sends changes at the same time, so a change can overtake a result.
+/// The parent process computes a result and sends changes at the same time, so a change can overtake a
+/// result.
 #[test]
 fn a_result_does_not_override_a_later_loss_of_the_connection() {
     let plugins = Plugins::with(&[FAULTY]);

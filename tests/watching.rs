@@ -71,8 +71,8 @@ impl Watching {
     }
 }
 
-/// The table fits on the terminal, and shows changes and that the daemon does not respond. Ctrl-C restores the
-/// terminal.
+/// The table fits on the terminal, and shows changes and that the daemon does not respond. Ctrl-C restores
+/// the terminal.
 #[test]
 fn watch_updates_a_table_on_a_terminal() {
     let lan = Lan::new();
@@ -107,8 +107,8 @@ fn watch_updates_a_table_on_a_terminal() {
     watching.wait("the restored terminal", |output| output.contains("\x1b[?7h\x1b[?25h\x1b[?1049l"));
 }
 
-/// In a pipe, the output is the table and then a line for each event, without colours. With `--json`, each line is an
-/// object. If the daemon does not respond, the command prints a warning and reconnects.
+/// In a pipe, the output is the table and then a line for each event, without colours. With `--json`, each
+/// line is an object. If the daemon does not respond, the command prints a warning and reconnects.
 #[test]
 fn watch_prints_events_in_a_pipe() {
     let lan = Lan::new();

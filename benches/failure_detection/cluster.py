@@ -36,7 +36,8 @@ def end_with_parent():
 
 
 def spawn(command, **options):
-    # Linux shares busy cores between sessions. In one session, all nodes together would have the share of one program.
+    # Linux shares busy cores between sessions. In one session, all nodes together would have the share of one
+    # program.
     return subprocess.Popen(
         command, stdin=subprocess.DEVNULL, start_new_session=True, preexec_fn=end_with_parent, **options
     )

@@ -48,7 +48,8 @@ class Network:
     def add_node(self, node):
         namespace = enter_new_namespace()
         bridge = f"/proc/{os.getpid()}/fd/{self.bridge}"
-        # All namespaces share one limit for learned ARP entries, which 100 nodes exceed. Static entries are exempt.
+        # All namespaces share one limit for learned ARP entries, which 100 nodes exceed. Static entries are
+        # exempt.
         neighbours = [
             f"neigh add {address(peer)} lladdr {hardware_address(peer)} dev eth0" for peer in self.nodes if peer != node
         ]
@@ -101,7 +102,8 @@ class Network:
         """Returns the numbers of packets that all nodes together have sent and received."""
         rows = [line.split() for line in Path("/proc/self/net/dev").read_text().splitlines()]
         ports = [row for row in rows if row[0].startswith("v")]
-        # A port of the bridge receives (column 2) what its node sends, and sends (column 10) what its node receives.
+        # A port of the bridge receives (column 2) what its node sends, and sends (column 10) what its node
+        # receives.
         return sum(int(port[2]) for port in ports), sum(int(port[10]) for port in ports)
 
 

@@ -1,8 +1,8 @@
 //! Tools for benchmarks that compare `cluster-host` with another program.
 //!
-//! Both are measured alternately in several rounds, so that other load on the machine affects both. The median of the
-//! rounds is the result. Each benchmark is a binary: `cargo run --profile bench -p benches --bin sse`. Its exit code
-//! is 1 if a goal is missed.
+//! Both are measured alternately in several rounds, so that other load on the machine affects both. The
+//! median of the rounds is the result. Each benchmark is a binary:
+//! `cargo run --profile bench -p benches --bin sse`. Its exit code is 1 if a goal is missed.
 
 #![allow(clippy::print_stdout, reason = "benchmarks print their results")]
 
@@ -79,8 +79,8 @@ impl Table {
         println!("{} {line}", self.name);
     }
 
-    /// Prints the time of `cluster-host` and of the comparison, both in nanoseconds, and their ratio. `goal` is the
-    /// maximum ratio.
+    /// Prints the time of `cluster-host` and of the comparison, both in nanoseconds, and their ratio. `goal`
+    /// is the maximum ratio.
     pub fn ratio(&mut self, case: &str, ours: f64, (comparison, theirs): (&str, f64), goal: Option<f64>) {
         let ratio = ours / theirs;
         let line = format!(

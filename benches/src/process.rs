@@ -17,7 +17,8 @@ pub struct Memory {
     pub pss: u64,
     /// Complete resident memory.
     pub rss: u64,
-    /// Memory that is not backed by a file. The kernel can free program code when memory is short, but not this memory.
+    /// Memory that is not backed by a file. The kernel can free program code when memory is short, but not
+    /// this memory.
     pub anonymous: u64,
 }
 

@@ -42,8 +42,8 @@ pub struct AddressError(String);
 /// The daemon and its clients use the same rule:
 ///
 /// - If systemd sets `$RUNTIME_DIRECTORY`, the socket is in that directory.
-/// - For root, it is in `/run/cluster-host` if that directory exists, otherwise in `/run`. Other variables are ignored,
-///   because services and login shells have different values. On macOS, it is in `/var/run`.
+/// - For root, it is in `/run/cluster-host` if that directory exists, otherwise in `/run`. Other variables
+///   are ignored, because services and login shells have different values. On macOS, it is in `/var/run`.
 /// - For other users, it is in `$XDG_RUNTIME_DIR` or `/run/user/UID`.
 /// - If neither exists, as in containers, it is `/tmp/cluster-host-UID.sock`.
 #[must_use]

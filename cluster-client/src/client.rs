@@ -95,21 +95,21 @@ impl Client {
     /// Drains the local node of the daemon, or changes its attributes.
     ///
     /// # Errors
-    /// Too many or invalid attributes are an error with the status 400, and a daemon without a node one with 409. Nothing
-    /// changes then. For other errors, see [`ErrorKind`].
+    /// Too many or invalid attributes are an error with the status 400, and a daemon without a node one with 409.
+    /// Nothing changes then. For other errors, see [`ErrorKind`].
     pub async fn update_node(&self, update: &NodeUpdate) -> Result<UpdatedNode, Error> {
         self.http.send(Method::PATCH, "/v1/node", Some(&serde_json::json!(update))).await?.json()
     }
 
-    /// Returns the events after a cursor, and continues across restarts of the daemon. Without a cursor, the first
-    /// update is the complete member list.
+    /// Returns the events after a cursor, and continues across restarts of the daemon. Without a cursor, the
+    /// first update is the complete member list.
     #[must_use]
     pub fn events(&self, since: Option<Cursor>) -> Events {
         Events::new(self.http.clone(), since.map(|cursor| cursor.to_string()))
     }
 
-    /// Returns the existing events after a position, as the daemon sends them, and does not wait for more. A position
-    /// is a cursor or a revision. Without one, the first event is the complete member list.
+    /// Returns the existing events after a position, as the daemon sends them, and does not wait for more. A
+    /// position is a cursor or a revision. Without one, the first event is the complete member list.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -133,7 +133,8 @@ impl Client {
     /// Removes a node that no strategy reports any more.
     ///
     /// # Errors
-    /// A node that strategies still report is an error with the status 409. For other errors, see [`ErrorKind`].
+    /// A node that strategies still report is an error with the status 409. For other errors, see
+    /// [`ErrorKind`].
     pub async fn forget(&self, node: &NodeName) -> Result<Forgotten, Error> {
         self.post(&format!("/v1/members/{}/forget", encode(node.as_str()))).await?.json()
     }

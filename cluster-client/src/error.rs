@@ -4,8 +4,8 @@ use std::fmt;
 
 /// Error of a request to the daemon.
 ///
-/// The message, the cause and the suggested fix are fields, so that a program can show them separately. `Display` joins
-/// them in one line.
+/// The message, the cause and the suggested fix are fields, so that a program can show them separately.
+/// `Display` joins them in one line.
 ///
 /// # Examples
 ///

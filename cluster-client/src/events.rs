@@ -15,10 +15,11 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 /// Longest wait before an attempt to reconnect.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Stream of events, from [`Client::events`](crate::Client::events). It connects when the first event is requested.
+/// Stream of events, from [`Client::events`](crate::Client::events). It connects when the first event is
+/// requested.
 ///
-/// After an error, the next call reconnects, and continues after the last event. If the daemon no longer has the next
-/// events, it sends the complete member list.
+/// After an error, the next call reconnects, and continues after the last event. If the daemon no longer has
+/// the next events, it sends the complete member list.
 ///
 /// # Examples
 ///
@@ -62,7 +63,8 @@ impl Events {
     /// Waits for the next update. If the future is dropped, no event is lost.
     ///
     /// # Errors
-    /// The daemon cannot be reached, or has ended. Call the method again to reconnect; it waits between attempts.
+    /// The daemon cannot be reached, or has ended. Call the method again to reconnect; it waits between
+    /// attempts.
     pub async fn next(&mut self) -> Result<Update, Error> {
         self.next_message().await?.parse()
     }
@@ -92,8 +94,8 @@ impl Events {
         }
     }
 
-    /// Connects to the daemon, if there is no connection. The other methods also connect. Use this method to wait until
-    /// the daemon is available again.
+    /// Connects to the daemon, if there is no connection. The other methods also connect. Use this method to
+    /// wait until the daemon is available again.
     ///
     /// # Errors
     /// As for [`Events::next`].

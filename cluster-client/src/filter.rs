@@ -33,7 +33,8 @@ pub struct MemberFilter {
 pub struct FilterError(String);
 
 impl MemberFilter {
-    /// Adds a condition in the form of a query parameter: `state=up,leaving`, `topology=NAME` or `attribute=KEY=VALUE`.
+    /// Adds a condition in the form of a query parameter: `state=up,leaving`, `topology=NAME` or
+    /// `attribute=KEY=VALUE`.
     ///
     /// # Errors
     /// The name is another one, or the value does not have this form.

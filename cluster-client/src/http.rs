@@ -163,8 +163,8 @@ impl HttpClient {
             .with_help("check that the process at this address is cluster-host, and that it does not hang")
     }
 
-    /// Rejects a socket at the default address if its owner is neither this user nor root, because any user can create
-    /// a file in `/tmp`. The service runs as its own user, but only root can create its directory.
+    /// Rejects a socket at the default address if its owner is neither this user nor root, because any user
+    /// can create a file in `/tmp`. The service runs as its own user, but only root can create its directory.
     fn check_owner(&self, path: &Path) -> Result<(), Error> {
         let user = rustix::process::geteuid().as_raw();
         let other = owner(path).filter(|owner| *owner != user && *owner != 0);
@@ -208,8 +208,8 @@ impl Response {
 }
 
 impl EventStream {
-    /// Waits for the next message. Returns `None` when the daemon ends the stream. If the future is dropped, no message
-    /// is lost.
+    /// Waits for the next message. Returns `None` when the daemon ends the stream. If the future is dropped,
+    /// no message is lost.
     pub(crate) async fn next_message(&mut self) -> Result<Option<Message>, Error> {
         while let Some(event) = self.events.next().await {
             let Sse { id, event, data, .. } = event.map_err(|error| disconnected(&self.address, &error))?;

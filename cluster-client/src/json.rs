@@ -1,4 +1,5 @@
-//! JSON types of the API that `cluster-core` does not have. New versions may add keys, and keep the existing ones.
+//! JSON types of the API that `cluster-core` does not have. New versions may add keys, and keep the existing
+//! ones.
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
@@ -55,8 +56,8 @@ pub struct Resync {
     /// Always `resync`.
     #[serde(rename = "type")]
     pub kind: ResyncKind,
-    /// Whether each topology has answered. If one does not answer within ten seconds after the start of the daemon, the list is
-    /// sent without its nodes.
+    /// Whether each topology has answered. If one does not answer within ten seconds after the start of the
+    /// daemon, the list is sent without its nodes.
     pub complete: bool,
     /// Members in the order of their names.
     pub members: Vec<Arc<Member>>,
@@ -139,7 +140,8 @@ pub struct DiscoveryErrors {
 
 /// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
 ///
-/// The changes take precedence over the configuration. A reload keeps them, and a restart of the daemon ends them.
+/// The changes take precedence over the configuration. A reload keeps them, and a restart of the daemon ends
+/// them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[serde(default, deny_unknown_fields)]

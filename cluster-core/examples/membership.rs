@@ -1,5 +1,5 @@
-//! Uses the membership without `cluster-host`. Inputs are reports, results of connections, and the time. Outputs are
-//! events and operations for connectors.
+//! Uses the membership without `cluster-host`. Inputs are reports, results of connections, and the time.
+//! Outputs are events and operations for connectors.
 //!
 //! ```text
 //! cargo run --package cluster-core --example membership

@@ -6,8 +6,8 @@ use crate::node::{Entries, push_text};
 
 /// Attributes of a member, sorted by key.
 ///
-/// All attributes are in one allocation, which members and events with the same attributes share. This saves memory,
-/// because every event contains the complete member.
+/// All attributes are in one allocation, which members and events with the same attributes share. This saves
+/// memory, because every event contains the complete member.
 ///
 /// ```
 /// use cluster_core::Attributes;

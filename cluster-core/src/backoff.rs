@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// Exponential back-off between attempts.
 ///
-/// The wait doubles with each failure, from `first` to `cap`. Half of it is random, so that nodes that failed together
-/// do not retry together. This is *equal jitter* in Marc Brooker's
-/// [Exponential Backoff And Jitter](https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/).
+/// The wait doubles with each failure, from `first` to `cap`. Half of it is random, so that nodes that failed
+/// together do not retry together. This is *equal jitter* in Marc Brooker's [Exponential Backoff And
+/// Jitter](https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/).
 ///
 /// ```
 /// use std::time::Duration;
@@ -27,8 +27,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Default for attempts to connect a node. A source such as DNS does not report that a node can be reached again, so
-    /// the cap decides how fast a cluster heals. libcluster repeats its attempts every 5 s.
+    /// Default for attempts to connect a node. A source such as DNS does not report that a node can be
+    /// reached again, so the cap decides how fast a cluster heals. libcluster repeats its attempts every 5 s.
     pub const CONNECT: Self = Self { first: Duration::from_millis(500), cap: Duration::from_secs(2) };
 
     /// Returns the wait after `failures` consecutive failures. `random` is a number from 0 to 1.

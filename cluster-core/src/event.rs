@@ -65,8 +65,8 @@ names!(EventKind {
 
 /// Identity of one lifetime of an event log, written as 16 hexadecimal digits.
 ///
-/// A daemon that has lost its state starts a new epoch, so that an old cursor causes a resync instead of wrong events.
-/// Revisions of different epochs cannot be compared.
+/// A daemon that has lost its state starts a new epoch, so that an old cursor causes a resync instead of
+/// wrong events. Revisions of different epochs cannot be compared.
 ///
 /// # Examples
 ///

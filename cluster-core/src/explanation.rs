@@ -11,7 +11,8 @@ use crate::{
     status::MissingNode,
 };
 
-/// Everything that the membership knows about a node. Returned by [`Membership::explain`](crate::Membership::explain).
+/// Everything that the membership knows about a node. Returned by
+/// [`Membership::explain`](crate::Membership::explain).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]

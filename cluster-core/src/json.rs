@@ -22,7 +22,8 @@ use crate::{
 /// Seconds from 1970 to the end of the year 9999, the last time that RFC 3339 can express.
 const LATEST_SECONDS: u64 = 253_402_300_799;
 
-/// Serde format of a time: [RFC 3339](https://www.rfc-editor.org/rfc/rfc3339#section-5.6) in UTC with microseconds, so that times sort as strings.
+/// Serde format of a time: [RFC 3339](https://www.rfc-editor.org/rfc/rfc3339#section-5.6) in UTC with
+/// microseconds, so that times sort as strings.
 ///
 /// # Examples
 ///

@@ -1,6 +1,7 @@
 //! Membership of a cluster: which nodes are members, and which of them are up.
 //!
-//! `cluster-host` uses this crate. It has no I/O, no clock and no threads, so tests can simulate a complete cluster.
+//! `cluster-host` uses this crate. It has no I/O, no clock and no threads, so tests can simulate a complete
+//! cluster.
 //!
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.

@@ -6,18 +6,18 @@
 //!               cursor        cursor     cursor        (one number per subscriber)
 //! ```
 //!
-//! Each event is stored once, and a subscriber is only a number. So publishing costs the same for one subscriber and
-//! for ten thousand, except that waiting subscribers must be woken. No lock is held while a subscriber reads or while
-//! wakers run, so no subscriber delays the publisher.
+//! Each event is stored once, and a subscriber is only a number. So publishing costs the same for one
+//! subscriber and for ten thousand, except that waiting subscribers must be woken. No lock is held while a
+//! subscriber reads or while wakers run, so no subscriber delays the publisher.
 //!
-//! **Consistency:** if a subscriber starts from a snapshot and applies all later events, it has the current snapshot. A
-//! snapshot is stored together with the events that lead to it. So no retained event is lost, repeated or out of order.
-//! If the next event is not available, the subscriber receives one [`Delivery::Resync`] with the current snapshot
-//! instead. This happens if the event is no longer retained, if the log does not know the cursor, and after
-//! [`Log::begin_epoch`].
+//! **Consistency:** if a subscriber starts from a snapshot and applies all later events, it has the current
+//! snapshot. A snapshot is stored together with the events that lead to it. So no retained event is lost,
+//! repeated or out of order. If the next event is not available, the subscriber receives one
+//! [`Delivery::Resync`] with the current snapshot instead. This happens if the event is no longer retained,
+//! if the log does not know the cursor, and after [`Log::begin_epoch`].
 //!
-//! **Memory:** the log has at most [`LogOptions::retention_events_max`] events, in segments. A [`Batch`] keeps its
-//! segment in memory until it is dropped. A [`Subscription`] keeps no events.
+//! **Memory:** the log has at most [`LogOptions::retention_events_max`] events, in segments. A [`Batch`]
+//! keeps its segment in memory until it is dropped. A [`Subscription`] keeps no events.
 //!
 //! ```
 //! use cluster_core::{Cursor, Delivery, Epoch, Log, LogOptions, Start};
@@ -69,8 +69,8 @@ pub struct LogOptions {
     pub epoch: Epoch,
     /// Revision of the first snapshot. The first event has the next one.
     pub revision: u64,
-    /// Maximum number of retained events. The log removes complete segments, so at least seven eighths of this number
-    /// are available. With 0, a subscriber that misses an event receives a resync.
+    /// Maximum number of retained events. The log removes complete segments, so at least seven eighths of
+    /// this number are available. With 0, a subscriber that misses an event receives a resync.
     pub retention_events_max: usize,
 }
 
@@ -85,18 +85,20 @@ pub enum Start {
     Now,
 }
 
-/// Log of events `E`, and of the snapshots `S` that they lead to. Clones share the log. It is closed when the last
-/// clone is dropped.
+/// Log of events `E`, and of the snapshots `S` that they lead to. Clones share the log. It is closed when the
+/// last clone is dropped.
 pub struct Log<E, S> {
     owner: Arc<Owner<E, S>>,
 }
 
-/// Shared by the clones of [`Log`], but not by the subscriptions. When it is dropped, no more events can be published.
+/// Shared by the clones of [`Log`], but not by the subscriptions. When it is dropped, no more events can be
+/// published.
 struct Owner<E, S>(Arc<Shared<E, S>>);
 
 /// State of a log, shared by its clones and its subscriptions.
 struct Shared<E, S> {
-    /// Epoch and revision of the last event: copies of the values in `state`, to detect new events without a lock.
+    /// Epoch and revision of the last event: copies of the values in `state`, to detect new events without a
+    /// lock.
     epoch: AtomicU64,
     revision: AtomicU64,
     state: Mutex<LogState<E, S>>,
@@ -135,14 +137,15 @@ impl<E, S> Log<E, S> {
         Self { owner: Arc::new(Owner(Arc::new(shared))) }
     }
 
-    /// Appends events, and replaces the snapshot by the one after the last event. Each event has the next revision.
-    /// Readers see all of these changes or none.
+    /// Appends events, and replaces the snapshot by the one after the last event. Each event has the next
+    /// revision. Readers see all of these changes or none.
     ///
-    /// If there are no events, only the snapshot is replaced, for example to update counters that have no events. If
-    /// the log is closed, this does nothing.
+    /// If there are no events, only the snapshot is replaced, for example to update counters that have no
+    /// events. If the log is closed, this does nothing.
     pub fn publish(&self, events: impl IntoIterator<Item = E>, snapshot: S) {
-        // The caller's iterator runs before the lock is taken, and destructors and wakers run after it is released. So
-        // they cannot delay a reader or cause a deadlock. Collecting a `Vec` again does not copy it.
+        // The caller's iterator runs before the lock is taken, and destructors and wakers run after it is
+        // released. So they cannot delay a reader or cause a deadlock. Collecting a `Vec` again does not copy
+        // it.
         let events: Vec<E> = events.into_iter().collect();
         let shared = self.shared();
         let mut state = shared.lock();
@@ -165,11 +168,11 @@ impl<E, S> Log<E, S> {
         drop((expired, previous));
     }
 
-    /// Starts a new epoch with a snapshot, because no events lead from the previous state to it. `revision` is the
-    /// revision of the snapshot.
+    /// Starts a new epoch with a snapshot, because no events lead from the previous state to it. `revision`
+    /// is the revision of the snapshot.
     ///
-    /// Every subscriber receives one resync instead of the events that it has not read, and cursors of earlier epochs
-    /// are no longer valid. If the log is closed, this does nothing.
+    /// Every subscriber receives one resync instead of the events that it has not read, and cursors of
+    /// earlier epochs are no longer valid. If the log is closed, this does nothing.
     ///
     /// ```
     /// use cluster_core::{Cursor, Delivery, Epoch, Log, LogOptions, Start};
@@ -226,13 +229,14 @@ impl<E, S> Log<E, S> {
         self.shared().lock().subscribers
     }
 
-    /// Closes the log. No more events can be published, and a subscription ends after it has returned the remaining
-    /// events.
+    /// Closes the log. No more events can be published, and a subscription ends after it has returned the
+    /// remaining events.
     pub fn close(&self) {
         self.shared().close();
     }
 
-    /// Creates a subscription. With [`Start::Now`], it receives every event that is published after this call.
+    /// Creates a subscription. With [`Start::Now`], it receives every event that is published after this
+    /// call.
     #[must_use]
     pub fn subscribe(&self, start: Start) -> Subscription<E, S> {
         Subscription::new(Arc::clone(self.shared()), start)
@@ -244,8 +248,8 @@ impl<E, S> Log<E, S> {
 }
 
 impl<E, S: Clone> Log<E, S> {
-    /// Returns the current snapshot and its revision. The snapshot is cloned while the log is locked, so cloning must
-    /// be cheap.
+    /// Returns the current snapshot and its revision. The snapshot is cloned while the log is locked, so
+    /// cloning must be cheap.
     #[must_use]
     pub fn snapshot(&self) -> (u64, S) {
         let state = self.shared().lock();
@@ -292,8 +296,8 @@ impl<E, S> Shared<E, S> {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Under this lock, the only code of a caller is `S::clone`, which cannot leave the state inconsistent. So a
-    /// poisoned lock can be used.
+    /// Under this lock, the only code of a caller is `S::clone`, which cannot leave the state inconsistent.
+    /// So a poisoned lock can be used.
     fn lock(&self) -> MutexGuard<'_, LogState<E, S>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

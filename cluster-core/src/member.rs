@@ -20,12 +20,13 @@ pub struct Member {
     pub is_self: bool,
     /// State of the member.
     pub state: MemberState,
-    /// Number that grows with each restart of the node, if a strategy reports it. Unlike in SWIM, it is constant
-    /// while the node runs.
+    /// Number that grows with each restart of the node, if a strategy reports it. Unlike in SWIM, it is
+    /// constant while the node runs.
     pub incarnation: Option<u64>,
     /// Addresses in the order of preference: `ip:port`, `host:port`, or a host without a port.
     pub addresses: Arc<[String]>,
-    /// Attributes from all topologies. For a key that several have, the first topology by name takes precedence.
+    /// Attributes from all topologies. For a key that several have, the first topology by name takes
+    /// precedence.
     pub attributes: Attributes,
     /// Topologies that report the node.
     pub topologies: Arc<[MemberTopology]>,
@@ -64,9 +65,11 @@ pub struct MemberTopology {
 pub enum MemberState {
     /// The node is reported, and has never been up.
     Discovered,
-    /// The node is connected, and passes its check. Without a connector, it is reported as ready, or sends heartbeats.
+    /// The node is connected, and passes its check. Without a connector, it is reported as ready, or sends
+    /// heartbeats.
     Up,
-    /// The node was up before. The reason shows whether its connection, its check or the failure detector failed.
+    /// The node was up before. The reason shows whether its connection, its check or the failure detector
+    /// failed.
     Down,
     /// The node or a strategy announced that it leaves. It is not connected again.
     Leaving,
@@ -79,7 +82,8 @@ pub enum MemberState {
 pub enum ConnectionState {
     /// The topology has no connector.
     None,
-    /// There is no connection, or it follows a short one and has not lasted 10 s yet. Retries keep this state.
+    /// There is no connection, or it follows a short one and has not lasted 10 s yet. Retries keep this
+    /// state.
     Down,
     /// The first attempt is due or in flight.
     Connecting,

@@ -8,7 +8,8 @@ pub const NODE_NAME_CHARS_MAX: usize = 255;
 /// Maximum length of a [`TopologyName`] in bytes. The name is a label of metrics and a column of tables.
 const TOPOLOGY_NAME_BYTES_MAX: usize = 64;
 
-/// Name of a node, `name@host`, as in [Erlang](https://www.erlang.org/doc/system/distributed.html#nodes). It identifies a member.
+/// Name of a node, `name@host`, as in [Erlang](https://www.erlang.org/doc/system/distributed.html#nodes). It
+/// identifies a member.
 ///
 /// A clone shares the string. Names are ordered by their bytes.
 ///

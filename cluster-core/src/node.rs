@@ -22,7 +22,8 @@ const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
 const NOT_READY: &str = ".not_ready";
 
-/// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or leaving.
+/// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or
+/// leaving.
 ///
 /// ```
 /// use cluster_core::Node;
@@ -31,16 +32,17 @@ const NOT_READY: &str = ".not_ready";
 /// # Ok::<(), cluster_core::NameError>(())
 /// ```
 ///
-/// Plugins, the gossip protocol and this crate encode a node in the same way. So they copy and compare nodes without
-/// decoding them. All integers are little-endian:
+/// Plugins, the gossip protocol and this crate encode a node in the same way. So they copy and compare nodes
+/// without decoding them. All integers are little-endian:
 ///
 /// ```text
 /// record := u32 bytes that follow | u16 name length | name | entry*
 /// entry  := u16 key length | key | u16 value length | value        (UTF-8 both)
 /// ```
 ///
-/// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`, `.left`,
-/// `.not_ready`, `.failure` (the reason). A reader keeps reserved keys that it does not know, and otherwise ignores them.
+/// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
+/// `.left`, `.not_ready`, `.failure` (the reason). A reader keeps reserved keys that it does not know, and
+/// otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "crate::json::NodeFields", into = "crate::json::NodeFields"))]
@@ -147,8 +149,8 @@ impl Node {
         self.with_entry(LEFT, "")
     }
 
-    /// Marks the node as failing its own check. It is `down` with this reason, even if it is connected. The reason is cut
-    /// off after [`FAILURE_BYTES_MAX`] bytes.
+    /// Marks the node as failing its own check. It is `down` with this reason, even if it is connected. The
+    /// reason is cut off after [`FAILURE_BYTES_MAX`] bytes.
     #[must_use]
     pub fn with_failure(self, reason: &str) -> Self {
         self.with_entry(
@@ -157,7 +159,8 @@ impl Node {
         )
     }
 
-    /// Marks the node as not ready. Connectors do not connect it. In a topology without a connector, it is `down`.
+    /// Marks the node as not ready. Connectors do not connect it. In a topology without a connector, it is
+    /// `down`.
     #[must_use]
     pub fn with_not_ready(self) -> Self {
         self.with_entry(NOT_READY, "")
@@ -165,8 +168,8 @@ impl Node {
 
     /// Adds an attribute.
     ///
-    /// An attribute with the same key as an earlier one replaces it. If the key begins with `.`, which is reserved, the
-    /// dot becomes `_`. Keys and values are cut off after 65,535 bytes.
+    /// An attribute with the same key as an earlier one replaces it. If the key begins with `.`, which is
+    /// reserved, the dot becomes `_`. Keys and values are cut off after 65,535 bytes.
     ///
     /// # Examples
     ///
@@ -327,8 +330,8 @@ impl From<NodeName> for Node {
 }
 
 impl<'a> NodeRef<'a> {
-    /// Decodes the record at the start of `bytes`, and returns it with the remaining bytes. `offset` is the position of
-    /// `bytes` in the complete list, for errors.
+    /// Decodes the record at the start of `bytes`, and returns it with the remaining bytes. `offset` is the
+    /// position of `bytes` in the complete list, for errors.
     pub(crate) fn split(bytes: &'a [u8], offset: usize) -> Result<(Self, &'a [u8]), NodeError> {
         let (record, rest) = Self::split_any(bytes).ok_or(NodeError::Malformed(offset))?;
         let length = bytes.len().saturating_sub(rest.len()).saturating_sub(4);

@@ -6,7 +6,8 @@ use crate::{name::names, node::Node, reason::Reason};
 
 /// Whether the daemon of a member answers the failure detector.
 ///
-/// The last three values correspond to *faulty* in SWIM. The result of a TCP connection attempt distinguishes them.
+/// The last three values correspond to *faulty* in SWIM. The result of a TCP connection attempt distinguishes
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]

@@ -39,7 +39,8 @@ impl Reason {
         self
     }
 
-    /// Adds context before the message, such as the name of the component that failed. The suggested fix stays.
+    /// Adds context before the message, such as the name of the component that failed. The suggested fix
+    /// stays.
     ///
     /// # Examples
     ///
@@ -55,8 +56,8 @@ impl Reason {
         self.map_message(|message| format!("{context}: {message}"))
     }
 
-    /// Joins several reasons into one. Each message and each suggested fix appears once. Returns `None` if there are no
-    /// reasons.
+    /// Joins several reasons into one. Each message and each suggested fix appears once. Returns `None` if
+    /// there are no reasons.
     ///
     /// # Examples
     ///
@@ -93,8 +94,8 @@ impl Reason {
         self
     }
 
-    /// Returns the reason for an error: the messages of the error and its causes, and the suggested fix of the first
-    /// [`Reason`] among them.
+    /// Returns the reason for an error: the messages of the error and its causes, and the suggested fix of
+    /// the first [`Reason`] among them.
     ///
     /// # Examples
     ///

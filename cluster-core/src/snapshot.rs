@@ -30,14 +30,15 @@ impl Snapshot {
         self.members.values().filter(|member| member.is_up())
     }
 
-    /// Returns whether the nodes of all topologies are known. After a start without saved state, members are missing until
-    /// then.
+    /// Returns whether the nodes of all topologies are known. After a start without saved state, members are
+    /// missing until then.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.topologies.values().all(|status| status.answered)
     }
 
-    /// Applies the next event. To keep a copy of the members up to date, start from a snapshot and apply each later event.
+    /// Applies the next event. To keep a copy of the members up to date, start from a snapshot and apply each
+    /// later event.
     ///
     /// # Examples
     ///

@@ -20,16 +20,17 @@ pub struct TopologyStatus {
     /// Time of the last change of the health.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
     pub since: SystemTime,
-    /// Whether the nodes of the topology are known: its strategy has answered, or the daemon has restored them. A failure is
-    /// not an answer. A change of this value causes no event.
+    /// Whether the nodes of the topology are known: its strategy has answered, or the daemon has restored
+    /// them. A failure is not an answer. A change of this value causes no event.
     pub answered: bool,
-    /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. A change of this
-    /// value causes no event.
+    /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. A
+    /// change of this value causes no event.
     pub heartbeat_timeout_ms: Option<u64>,
-    /// Members that the strategy does not report any more, at most [`NAMES_SHOWN_MAX`]. A change of this list causes no event.
+    /// Members that the strategy does not report any more, at most [`NAMES_SHOWN_MAX`]. A change of this list
+    /// causes no event.
     pub missing: Vec<MissingNode>,
-    /// Nodes that the connector is connected to although no topology reports them, at most [`NAMES_SHOWN_MAX`]. A
-    /// change of this list causes no event.
+    /// Nodes that the connector is connected to although no topology reports them, at most
+    /// [`NAMES_SHOWN_MAX`]. A change of this list causes no event.
     pub unmanaged: Vec<NodeName>,
 }
 

@@ -30,7 +30,8 @@ impl Now {
     }
 }
 
-/// Returns an instant plus a wait. Waits come from the configuration and from plugins, so a long wait must not panic.
+/// Returns an instant plus a wait. Waits come from the configuration and from plugins, so a long wait must
+/// not panic.
 pub(crate) fn later(instant: Instant, wait: Duration) -> Instant {
     instant + wait.min(LONGEST_WAIT)
 }

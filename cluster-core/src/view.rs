@@ -29,13 +29,15 @@ pub enum Completeness {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// Part of the source that the list describes, such as a namespace or a DNS name. `None` means the whole source.
-    /// A source either always has parts or never. Until a part has answered, report an empty partial list of it.
+    /// Part of the source that the list describes, such as a namespace or a DNS name. `None` means the whole
+    /// source. A source either always has parts or never. Until a part has answered, report an empty partial
+    /// list of it.
     pub part: Option<Arc<str>>,
     /// Whether the list contains all nodes.
     pub completeness: Completeness,
-    /// Time to live: a node that is not reported again within it is silent, which means `down` without a connector.
-    /// Choose several heartbeat intervals, so that one lost heartbeat does no harm. `None` means that reports do not expire.
+    /// Time to live: a node that is not reported again within it is silent, which means `down` without a
+    /// connector. Choose several heartbeat intervals, so that one lost heartbeat does no harm. `None` means
+    /// that reports do not expire.
     pub ttl: Option<Duration>,
     /// Nodes that were found.
     pub nodes: NodeList,
@@ -65,20 +67,20 @@ pub struct View {
 pub struct Changes {
     /// Part of the source that has changed. See [`View::part`].
     pub part: Option<Arc<str>>,
-    /// Time after which a node in `upserts` is silent if it is not reported again. `None` means that reports do not
-    /// expire.
+    /// Time after which a node in `upserts` is silent if it is not reported again. `None` means that reports
+    /// do not expire.
     pub ttl: Option<Duration>,
     /// Nodes that are new or changed, or that sent a heartbeat.
     pub upserts: NodeList,
-    /// Nodes that have left the part, or without a part, the complete source. They are removed immediately, unless
-    /// another part reports them. A node that is merely missing does not belong here.
+    /// Nodes that have left the part, or without a part, the complete source. They are removed immediately,
+    /// unless another part reports them. A node that is merely missing does not belong here.
     pub removals: NodeList,
 }
 
 /// Report of a strategy: a new list of nodes, or changes to the last one.
 ///
-/// A strategy reports what it finds, and the membership computes the differences. If a lookup fails, the strategy sends
-/// no report.
+/// A strategy reports what it finds, and the membership computes the differences. If a lookup fails, the
+/// strategy sends no report.
 ///
 /// # Examples
 ///
@@ -111,8 +113,8 @@ pub enum Report {
 
 /// List of encoded nodes, sorted by name, with each name once. [`Node`](crate::Node) describes the encoding.
 ///
-/// Of several nodes with one name, the list has the last one that is ready and not leaving, if there is such a node.
-/// See [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
+/// Of several nodes with one name, the list has the last one that is ready and not leaving, if there is such
+/// a node. See [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
 ///
 /// ```
 /// use cluster_core::{Node, NodeList};
@@ -177,8 +179,8 @@ impl View {
 impl NodeList {
     /// Creates a list from encoded nodes.
     ///
-    /// This checks only the structure. [`NodeRef::to_node`] validates the name and the entries of a node. So nodes that
-    /// have not changed are validated only once.
+    /// This checks only the structure. [`NodeRef::to_node`] validates the name and the entries of a node. So
+    /// nodes that have not changed are validated only once.
     ///
     /// # Errors
     /// [`NodeError`] if the bytes are malformed or exceed a limit.
@@ -243,8 +245,8 @@ impl NodeList {
         self.index.is_empty()
     }
 
-    /// Returns the names that several nodes use, with the number of these nodes. A node that is leaving or not ready
-    /// does not count, because its successor may already have its name.
+    /// Returns the names that several nodes use, with the number of these nodes. A node that is leaving or
+    /// not ready does not count, because its successor may already have its name.
     ///
     /// ```
     /// use cluster_core::{Node, NodeList};
@@ -282,8 +284,8 @@ impl std::fmt::Debug for NodeList {
 }
 
 impl FromIterator<Node> for NodeList {
-    /// Sorts the nodes, and keeps one of each name. A node that exceeds a limit stays in the list, so that the
-    /// receiver rejects the report instead of removing the node.
+    /// Sorts the nodes, and keeps one of each name. A node that exceeds a limit stays in the list, so that
+    /// the receiver rejects the report instead of removing the node.
     fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_by(|a, b| a.name().cmp(b.name()));

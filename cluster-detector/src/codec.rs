@@ -15,8 +15,9 @@ use crate::message::{Message, NodeId};
 
 /// Maximum size of a datagram. It fits in one packet on nearly all networks, also in a tunnel.
 pub const DATAGRAM_BYTES_MAX: usize = 1_400;
-/// Maximum size of the name, the addresses and the attributes of a node, as [`Node::encode`](cluster_core::Node::encode)
-/// writes them. The rest of a datagram is for the reason of a failed check and for headers, also those of gossip.
+/// Maximum size of the name, the addresses and the attributes of a node, as
+/// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
+/// failed check and for headers, also those of gossip.
 pub const DESCRIPTION_BYTES_MAX: usize = 900;
 const HEADER: &[u8] = b"CHFD\x01";
 /// The default of `authenticated_gossip`.
@@ -47,8 +48,8 @@ impl Codec {
         Self { ciphers: Vec::new(), replays: ReplayGuard::new(CLOCK_SKEW_MAX, now), port, buffer: Vec::new() }
     }
 
-    /// Replaces the secrets. The first one seals, and all of them open. Clusters with the same secret have different
-    /// keys.
+    /// Replaces the secrets. The first one seals, and all of them open. Clusters with the same secret have
+    /// different keys.
     pub fn set_secrets(&mut self, cluster: &str, secrets: &[impl AsRef<[u8]>]) {
         self.ciphers = secrets.iter().map(|secret| cipher(cluster, secret.as_ref())).collect();
     }
@@ -59,7 +60,8 @@ impl Codec {
         Some(self.ciphers.first()?.seal(&plain))
     }
 
-    /// Returns the message in a datagram from the machine `from`, and the address at which its sender receives.
+    /// Returns the message in a datagram from the machine `from`, and the address at which its sender
+    /// receives.
     ///
     /// # Errors
     /// [`Rejection`]. The datagram has no effect then.

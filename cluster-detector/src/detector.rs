@@ -23,8 +23,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(4);
 const WITNESSES: usize = 2;
 /// Number of members among which witnesses are chosen that are not suspects themselves.
 const WITNESS_CANDIDATES: usize = 8;
-/// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure of many
-/// nodes takes few steps.
+/// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
+/// of many nodes takes few steps.
 const WIDENING: usize = 4;
 /// Number of times that a message to all members is sent. The digest repairs the remaining losses.
 const BROADCAST_COPIES: u8 = 3;
@@ -157,8 +157,8 @@ impl Detector {
         self.finish(now);
     }
 
-    /// Handles a message of the daemon that receives at `from`. Nodes that are not members receive answers too,
-    /// because member lists can differ.
+    /// Handles a message of the daemon that receives at `from`. Nodes that are not members receive answers
+    /// too, because member lists can differ.
     pub fn handle_message(&mut self, from: SocketAddr, message: Message, now: Instant) {
         let Message { sender, digest, body } = message;
         if sender == self.id {
@@ -186,7 +186,8 @@ impl Detector {
         }
     }
 
-    /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`] first.
+    /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
+    /// first.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.round_at.take_if(|due| *due <= now).is_some() {
             self.run_round();
@@ -383,8 +384,8 @@ impl Detector {
         self.send(address.into_iter().collect(), Body::Heartbeat);
     }
 
-    /// Finds what heartbeats and alerts do not show: peers that answer again, and lost messages. Each step has a
-    /// constant number of messages.
+    /// Finds what heartbeats and alerts do not show: peers that answer again, and lost messages. Each step
+    /// has a constant number of messages.
     fn repair(&mut self) {
         let own = self.digest();
         let other = self.received_digest.take().filter(|other| *other != own);
@@ -393,7 +394,8 @@ impl Detector {
         let swept = self.peers.get(self.sweep_position);
         let (is_alive, is_unanswered) =
             (swept.is_some_and(Peer::is_alive), swept.and_then(Peer::liveness) == Some(Liveness::Unanswered));
-        // If the lists differ in several members, some may have no observer. They are probed in turn, as in SWIM.
+        // If the lists differ in several members, some may have no observer. They are probed in turn, as in
+        // SWIM.
         if let Some(id) = disputed.or_else(|| (other.is_some() && is_alive).then_some(self.sweep_position)) {
             self.start_probe(id);
         }

@@ -2,10 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Two sums over the living members, including the local node: of their versions, and of each version times its id.
+/// Two sums over the living members, including the local node: of their versions, and of each version times
+/// its id.
 ///
-/// If two digests differ in one member, the differences identify that member. This is the sketch for 1-sparse recovery
-/// in Cormode and Firmani, "A unifying framework for l0-sampling algorithms", modulo 2^64.
+/// If two digests differ in one member, the differences identify that member. This is the sketch for 1-sparse
+/// recovery in Cormode and Firmani, "A unifying framework for l0-sampling algorithms", modulo 2^64.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Digest {
     versions: u64,

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 
-/// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in messages.
+/// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
+/// messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub(crate) u64);
 
@@ -43,7 +44,8 @@ pub(crate) enum Body {
         description: Description,
         relay_to: Option<SocketAddr>,
     },
-    /// Request to a witness to ping a suspect. The witness may not know the suspect, so it receives the address.
+    /// Request to a witness to ping a suspect. The witness may not know the suspect, so it receives the
+    /// address.
     PingRequest {
         target: NodeId,
         address: SocketAddr,
@@ -80,8 +82,8 @@ impl Description {
     }
 }
 
-/// FNV-1a with the finalizer of `SplitMix64`, which spreads similar names over the ring. The hashers of `std` may
-/// change between versions of Rust.
+/// FNV-1a with the finalizer of `SplitMix64`, which spreads similar names over the ring. The hashers of `std`
+/// may change between versions of Rust.
 fn hash(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let mut hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, step);

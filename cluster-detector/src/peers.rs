@@ -10,8 +10,8 @@ use cluster_core::{Liveness, NodeName};
 
 use crate::{digest::Digest, message::NodeId};
 
-/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several daemons can
-/// run on one machine. A probe tries one of them in each round.
+/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
+/// daemons can run on one machine. A probe tries one of them in each round.
 pub const PORTS: u16 = 16;
 
 #[derive(Debug)]
@@ -50,7 +50,8 @@ impl Peer {
         self.liveness.is_some_and(Liveness::is_dead)
     }
 
-    /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by now.
+    /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by
+    /// now.
     pub(crate) fn destinations(&self, first_port: u16, round: u32) -> Vec<SocketAddr> {
         let mut destinations = Vec::from_iter(self.address);
         let offset = u16::try_from(round % u32::from(PORTS)).unwrap_or_default();
@@ -113,7 +114,8 @@ impl Peers {
         self.all.remove(&id);
     }
 
-    /// Sets the liveness of a peer, and the version of its description if it is alive. Returns whether either changed.
+    /// Sets the liveness of a peer, and the version of its description if it is alive. Returns whether either
+    /// changed.
     pub(crate) fn set_liveness(&mut self, id: NodeId, liveness: Liveness, version: u64) -> bool {
         let Some(peer) = self.all.get_mut(&id) else { return false };
         if (peer.liveness, peer.version) == (Some(liveness), version) {
@@ -132,7 +134,8 @@ impl Peers {
     }
 }
 
-/// Returns the ids of a ring, from the successor of `id` to its predecessor. If `id` is in the ring, it is left out.
+/// Returns the ids of a ring, from the successor of `id` to its predecessor. If `id` is in the ring, it is
+/// left out.
 pub(crate) fn around(ring: &BTreeSet<NodeId>, id: NodeId) -> impl DoubleEndedIterator<Item = NodeId> {
     ring.range((Bound::Excluded(id), Bound::Unbounded)).chain(ring.range(..id)).copied()
 }

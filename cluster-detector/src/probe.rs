@@ -1,19 +1,21 @@
 //! Probe of one peer: the evidence so far, and the conclusion that it allows.
 //!
-//! All limits are numbers of rounds. A round lasts until the observer runs again, so its own pauses do not count.
+//! All limits are numbers of rounds. A round lasts until the observer runs again, so its own pauses do not
+//! count.
 
 use cluster_core::Liveness;
 
 use crate::peers::Peer;
 
-/// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails with a
-/// probability of 0.29. So a living node is found dead in about one of 10^8 probes.
+/// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
+/// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
 pub(crate) const ROUNDS: u32 = 16;
 /// First rounds, which have no witnesses. A late heartbeat is usually a single lost packet.
 const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;
-/// Witnessed rounds after which the predecessors of a suspect are probed too, because the suspect was their observer.
+/// Witnessed rounds after which the predecessors of a suspect are probed too, because the suspect was their
+/// observer.
 const WIDENING_ROUNDS: u32 = 4;
 /// Distance between TCP attempts. After `2 * ROUNDS`, it is also the distance between pings.
 const SPARSE_ROUNDS: u32 = 4;
@@ -108,7 +110,8 @@ impl Probe {
         is_due && !std::mem::replace(&mut self.has_widened, true)
     }
 
-    /// Whether the other members need the conclusion. Without witnesses, the observer itself may be the cause.
+    /// Whether the other members need the conclusion. Without witnesses, the observer itself may be the
+    /// cause.
     pub(crate) fn is_alerting(&self) -> bool {
         self.hearsay.is_none() && self.witnessed >= self.required
     }

@@ -1,5 +1,5 @@
-//! Runs a host with a connector of this program. The connector records its connections instead of making them, and
-//! refuses nodes outside of a zone.
+//! Runs a host with a connector of this program. The connector records its connections instead of making
+//! them, and refuses nodes outside of a zone.
 //!
 //! ```text
 //! cargo run --package cluster-host --example connector

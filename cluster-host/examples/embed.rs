@@ -1,4 +1,5 @@
-//! Runs `cluster-host` inside of a service: starts it, follows the members, changes the configuration, and stops it.
+//! Runs `cluster-host` inside of a service: starts it, follows the members, changes the configuration, and
+//! stops it.
 //!
 //! ```text
 //! cargo run --package cluster-host --example embed
@@ -15,8 +16,8 @@ use tokio::time::timeout;
 /// Longest time to wait for the cluster.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-/// Returns a configuration with a fixed list of nodes. A real service uses a strategy such as `gossip`, `kubernetes` or
-/// `dns`, and a connector.
+/// Returns a configuration with a fixed list of nodes. A real service uses a strategy such as `gossip`,
+/// `kubernetes` or `dns`, and a connector.
 fn config(nodes: &[&str]) -> Result<Config, Box<dyn Error>> {
     Ok(Config::from_json(json!({
         "node": { "name": "service@10.0.0.1", "attributes": { "role": "api" } },
@@ -68,7 +69,8 @@ async fn print_changes(
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // This program contains the plugin. `PluginRegistry::scan("plugins".as_ref())` finds the plugins in a directory.
+    // This program contains the plugin. `PluginRegistry::scan("plugins".as_ref())` finds the plugins in a
+    // directory.
     let registry = PluginRegistry::new().with_builtin(strategy_epmd::plugin())?;
     // The plugins for the second configuration below.
     let mut plugins = registry.rescan();

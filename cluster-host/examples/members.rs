@@ -58,8 +58,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let message = reason.message();
     println!("gone: {}", if message.contains("refused") { "connection refused" } else { message });
 
-    // A cursor is a position in the event log. A later subscription can continue there, without missed or repeated
-    // events.
+    // A cursor is a position in the event log. A later subscription can continue there, without missed or
+    // repeated events.
     let mut subscription = handle.log().subscribe(Start::Snapshot);
     let _members = subscription.try_next();
     let cursor = subscription.cursor();

@@ -1,4 +1,5 @@
-//! Runs a host with a strategy that is part of this program. No plugin file and no plugin directory is needed.
+//! Runs a host with a strategy that is part of this program. No plugin file and no plugin directory is
+//! needed.
 //!
 //! ```text
 //! cargo run --package cluster-host --example static_plugin
@@ -32,7 +33,8 @@ impl Discover for Inventory {
     }
 
     async fn discover(&mut self, options: &Options, _: &Context) -> Result<View> {
-        // A real strategy would query a database here. If it returns an error, the previous nodes stay members.
+        // A real strategy would query a database here. If it returns an error, the previous nodes stay
+        // members.
         let rows = [("web", "10.0.0.7"), ("db", "10.0.0.8")];
         let nodes = rows.map(|(role, ip)| {
             let node = Node::try_new(&format!("{role}@{ip}"))?;

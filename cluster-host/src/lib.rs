@@ -1,8 +1,8 @@
 //! Finds the nodes of a cluster, connects them, and reports which nodes join and leave.
 //!
-//! A [`Host`] loads strategies and connectors from plugins, connects the nodes that they find, and sends each change of
-//! the cluster to its subscribers. The `cluster-host` command is this library with a command line. A Rust service can
-//! embed it:
+//! A [`Host`] loads strategies and connectors from plugins, connects the nodes that they find, and sends each
+//! change of the cluster to its subscribers. The `cluster-host` command is this library with a command line.
+//! A Rust service can embed it:
 //!
 //! ```no_run
 //! use cluster_host::{Config, Host, PluginRegistry, config::ConfigErrors};

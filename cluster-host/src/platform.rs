@@ -5,7 +5,8 @@ use std::{env, fs, io, os::unix::net::SocketAddr, path::PathBuf};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
-/// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this one.
+/// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this
+/// one.
 const MACOS_FILES_MAX: u64 = 10_240;
 
 /// Returns the path of the running program. On Linux, it stays valid if the file is replaced.

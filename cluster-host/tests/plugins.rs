@@ -22,8 +22,8 @@ use cluster_plugin::{LockFile, inspect_and_hash};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Returns a directory with the file of `plugin-faulty`, which Cargo puts next to the test executable because it is a
-/// dev-dependency.
+/// Returns a directory with the file of `plugin-faulty`, which Cargo puts next to the test executable because
+/// it is a dev-dependency.
 fn plugin_directory() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();

@@ -27,12 +27,13 @@ const TRUSTED_KEYS_MAX: usize = 16;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PluginsConfig {
-    /// Lock file, written by `cluster-host plugins lock`. Only the plugin files in it are loaded. With `trusted_keys`,
-    /// signed files of other plugins are loaded too. A relative path starts at the directory of the configuration file.
+    /// Lock file, written by `cluster-host plugins lock`. Only the plugin files in it are loaded. With
+    /// `trusted_keys`, signed files of other plugins are loaded too. A relative path starts at the directory
+    /// of the configuration file.
     #[serde(default)]
     pub lock: Option<PathBuf>,
-    /// Public keys of minisign. If there are any, one of them must have signed the lock file, and each plugin that the
-    /// lock file does not list.
+    /// Public keys of minisign. If there are any, one of them must have signed the lock file, and each plugin
+    /// that the lock file does not list.
     #[serde(default, deserialize_with = "trusted_keys")]
     #[schemars(with = "Vec<String>")]
     pub trusted_keys: Vec<TrustedKey>,

@@ -47,8 +47,8 @@ pub struct ProcessConfig {
     pub env: Variables,
     /// Variables that are copied from the environment of `cluster-host`: names, or prefixes such as `AWS_*`.
     pub pass_env: Vec<String>,
-    /// Files and directories that the plugin may read, in addition to the system's and those that its config names.
-    /// Needs Linux. Enforced only by kernels with Landlock.
+    /// Files and directories that the plugin may read, in addition to the system's and those that its config
+    /// names. Needs Linux. Enforced only by kernels with Landlock.
     #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub read: Vec<PathBuf>,
     /// Files and directories that the plugin may read and write. Needs Linux.

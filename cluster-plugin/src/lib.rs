@@ -4,14 +4,14 @@
 //! plugin directory ──▶ PluginRegistry ──find──▶ Source ──open_plugin──▶ PluginHandle ──start──▶ InstanceHandle
 //! ```
 //!
-//! - A [`PluginRegistry`] has the built-in plugins and the checked files of a plugin directory. No code of a file runs before
-//!   it is opened, and each rejected file has a [`RejectReason`] and a fix.
-//! - [`open_plugin`] loads a plugin into this process, or prepares a process of its own, as an [`IsolationConfig`]
-//!   requires.
+//! - A [`PluginRegistry`] has the built-in plugins and the checked files of a plugin directory. No code of a
+//!   file runs before it is opened, and each rejected file has a [`RejectReason`] and a fix.
+//! - [`open_plugin`] loads a plugin into this process, or prepares a process of its own, as an
+//!   [`IsolationConfig`] requires.
 //! - [`Probe`] runs one strategy or connector alone.
 //!
-//! The checks find damaged and unsuitable files. They do not make a plugin harmless: a plugin runs with the rights of
-//! its user.
+//! The checks find damaged and unsuitable files. They do not make a plugin harmless: a plugin runs with the
+//! rights of its user.
 //!
 //! To write a plugin, use `cluster-sdk`.
 

@@ -1,14 +1,15 @@
 //! Loads plugins into this process.
 //!
-//! On Linux, the file that was checked stays open, and the dynamic loader opens it by the name of its descriptor in `/proc`.
-//! The descriptor is never closed: glibc identifies a library by the name that it was opened with, so for a reused
-//! descriptor number it would return the old library. If the content was hashed, the descriptor is that of a sealed
-//! copy.
+//! On Linux, the file that was checked stays open, and the dynamic loader opens it by the name of its
+//! descriptor in `/proc`. The descriptor is never closed: glibc identifies a library by the name that it was
+//! opened with, so for a reused descriptor number it would return the old library. If the content was hashed,
+//! the descriptor is that of a sealed copy.
 //!
-//! The dynamic loader of macOS needs a path. There, the open file is copied to a private directory, checked again,
-//! loaded, and removed.
+//! The dynamic loader of macOS needs a path. There, the open file is copied to a private directory, checked
+//! again, loaded, and removed.
 //!
-//! Libraries are never unloaded, because threads and thread-local destructors of a plugin can outlive its instances.
+//! Libraries are never unloaded, because threads and thread-local destructors of a plugin can outlive its
+//! instances.
 
 #![allow(unsafe_code, reason = "a shared library runs code that the compiler cannot check")]
 
@@ -72,9 +73,11 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     load_open_file(file, &plugin)
 }
 
-/// Whether this program is linked statically: then the dynamic loader finds no function of the C library in it.
+/// Whether this program is linked statically: then the dynamic loader finds no function of the C library in
+/// it.
 ///
-/// `cfg!` cannot detect this, because the static program and the daemon of a release share one build of this crate.
+/// `cfg!` cannot detect this, because the static program and the daemon of a release share one build of this
+/// crate.
 pub(crate) fn is_static_program() -> bool {
     // SAFETY: without a file name, this loads nothing, and returns a handle of the running program.
     let program = unsafe { Library::open(None::<&Path>, RTLD_NOW) };
@@ -82,8 +85,8 @@ pub(crate) fn is_static_program() -> bool {
     !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
 }
 
-/// Opens a plugin that was checked before, and checks it again. If its content was hashed, the returned file is a
-/// sealed copy.
+/// Opens a plugin that was checked before, and checks it again. If its content was hashed, the returned file
+/// is a sealed copy.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin), LoadError> {
     let (file, plugin) = match checked.content {
         Some(_) => inspect::open_sealed_copy(&checked.path)?,
@@ -131,8 +134,9 @@ fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError
 }
 
 fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, only root and the user
-    // of this process could write it, and the configuration names it. Its code is trusted from here on.
+    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, only root
+    // and the user of this process could write it, and the configuration names it. Its code is trusted from
+    // here on.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
     library.map_err(|error| LoadError::DynamicLoader {
         path: plugin.path.clone(),
@@ -149,8 +153,8 @@ fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static Plu
     let symbol = unsafe { library.get::<*const ()>(plugin.symbol.as_bytes()) };
     let symbol = symbol.map_err(|error| failed(&error))?.as_raw_ptr();
     let _never_unloaded = library.into_raw();
-    // SAFETY: the symbol has the name of a plugin entry, its handshake in the file was checked, and the library stays
-    // loaded.
+    // SAFETY: the symbol has the name of a plugin entry, its handshake in the file was checked, and the
+    // library stays loaded.
     let entry = unsafe { entry_from_symbol(symbol) };
     if handshake_bytes(entry.handshake()) != &plugin.handshake {
         return Err(LoadError::OtherInMemory(plugin.path.clone()));

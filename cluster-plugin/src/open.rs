@@ -9,8 +9,8 @@ use crate::{
     source::Source,
 };
 
-/// The plugins of this project. They run in-process by default, because that needs less memory. This does not mean that
-/// they are trusted: any plugin can have one of these names.
+/// The plugins of this project. They run in-process by default, because that needs less memory. This does not
+/// mean that they are trusted: any plugin can have one of these names.
 const IN_PROCESS_BY_DEFAULT: [&str; 7] = [
     "strategy-gossip",
     "strategy-epmd",
@@ -23,7 +23,8 @@ const IN_PROCESS_BY_DEFAULT: [&str; 7] = [
 
 /// Loads a plugin into this process, or prepares processes for it.
 ///
-/// `config` is the config of the strategy or connector. A process of its own may read the files that the config names.
+/// `config` is the config of the strategy or connector. A process of its own may read the files that the
+/// config names.
 ///
 /// # Errors
 /// [`LoadError`] if the plugin cannot be loaded, or if there is no program for plugin processes.

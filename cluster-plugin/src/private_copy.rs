@@ -17,7 +17,8 @@ pub(crate) struct PrivateCopy {
 }
 
 impl PrivateCopy {
-    /// Copies at most `bytes_max` bytes. It does not use the position of the file, which other processes may share.
+    /// Copies at most `bytes_max` bytes. It does not use the position of the file, which other processes may
+    /// share.
     pub(crate) fn new(file: &File, bytes_max: u64) -> io::Result<Self> {
         // Each copy has another name, because the dynamic loader returns the old library for a known path.
         let name = format!("cluster-host-{}-{:032x}", std::process::id(), fastrand::u128(..));

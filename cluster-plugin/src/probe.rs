@@ -1,6 +1,7 @@
 //! Runs one strategy or connector alone: to see which nodes a strategy finds, or for a diagnosis.
 //!
-//! The strategy announces nothing, because it is started for a local node that is not present. No node is connected.
+//! The strategy announces nothing, because it is started for a local node that is not present. No node is
+//! connected.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -58,8 +59,8 @@ pub struct Discovered {
 }
 
 impl Probe {
-    /// Describes a strategy or connector to run. Strategies that listen to other nodes only see those with the cluster
-    /// name in `local`. `label` is the name of the instance in the log.
+    /// Describes a strategy or connector to run. Strategies that listen to other nodes only see those with
+    /// the cluster name in `local`. `label` is the name of the instance in the log.
     #[must_use]
     pub fn new(kind: ExportKind, name: &str, config: Value, label: &str, local: LocalNode) -> Self {
         let local = LocalNode { present: false, ..local };
@@ -81,8 +82,8 @@ impl Probe {
         Ok(result)
     }
 
-    /// Runs the diagnosis of the strategy or connector: for one node, or for what all nodes need. Returns `None` if the
-    /// plugin has no diagnosis.
+    /// Runs the diagnosis of the strategy or connector: for one node, or for what all nodes need. Returns
+    /// `None` if the plugin has no diagnosis.
     ///
     /// # Errors
     /// The reason why the diagnosis failed.

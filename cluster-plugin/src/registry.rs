@@ -23,10 +23,11 @@ const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd";
 /// Limit of the rejected files that a [`LookupError`] lists.
 const REJECTED_SHOWN_MAX: usize = 3;
 
-/// The available plugins: those linked into this program, and the files of a plugin directory. None of their code has
-/// run.
+/// The available plugins: those linked into this program, and the files of a plugin directory. None of their
+/// code has run.
 ///
-/// If a file and a built-in plugin have a strategy or connector of the same name, the one in the file is used.
+/// If a file and a built-in plugin have a strategy or connector of the same name, the one in the file is
+/// used.
 ///
 /// # Examples
 ///
@@ -86,8 +87,8 @@ impl PluginRegistry {
         Self::default()
     }
 
-    /// Checks all files `*.so` and `*.dylib` in a directory. [`PluginRegistry::directory_error`] returns the error if the directory cannot
-    /// be read.
+    /// Checks all files `*.so` and `*.dylib` in a directory. [`PluginRegistry::directory_error`] returns the
+    /// error if the directory cannot be read.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {
         let mut registry = Self { directory: Some(directory.to_owned()), ..Self::default() };
@@ -95,7 +96,8 @@ impl PluginRegistry {
         registry
     }
 
-    /// Checks the same directory again. The new registry has the same built-in plugins, and an empty `[plugins]`.
+    /// Checks the same directory again. The new registry has the same built-in plugins, and an empty
+    /// `[plugins]`.
     #[must_use]
     pub fn rescan(&self) -> Self {
         let scanned = self.directory.as_deref().map(Self::scan).unwrap_or_default();
@@ -111,9 +113,9 @@ impl PluginRegistry {
         Ok(self)
     }
 
-    /// Enables plugin processes, and sets the program that they execute: `cluster-host`, or another program that calls
-    /// [`run_plugin_process`](crate::run_plugin_process) at the beginning of `main`. Without it, all plugins run
-    /// in-process.
+    /// Enables plugin processes, and sets the program that they execute: `cluster-host`, or another program
+    /// that calls [`run_plugin_process`](crate::run_plugin_process) at the beginning of `main`. Without it,
+    /// all plugins run in-process.
     #[must_use]
     #[cfg(feature = "loader")]
     pub fn with_plugin_process(mut self, program: &Path) -> Self {
@@ -186,8 +188,8 @@ impl PluginRegistry {
         self.builtins.iter().map(Source::Builtin).chain(files.map(Source::File))
     }
 
-    /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several files can have the
-    /// same name. Built-in ones that a file replaces are left out.
+    /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several files can
+    /// have the same name. Built-in ones that a file replaces are left out.
     #[must_use]
     pub fn exports(&self) -> Vec<(&ExportId, Source<'_>)> {
         let mut exports: Vec<_> = self
@@ -207,7 +209,8 @@ impl PluginRegistry {
         has_name(source) && (is_file(&source) || !self.sources().filter(is_file).any(has_name))
     }
 
-    /// Returns the built-in strategies and connectors that a file replaces, such as `strategy dns, connector tcp`.
+    /// Returns the built-in strategies and connectors that a file replaces, such as
+    /// `strategy dns, connector tcp`.
     #[must_use]
     pub fn replaced_by(&self, file: &PluginFile) -> Option<String> {
         let is_builtin = |export: &&ExportId| {

@@ -85,8 +85,8 @@ pub(crate) fn scan(directory: &Path, policy: &TrustPolicy) -> Scan {
     Scan { files: names.into_iter().map(check).collect(), error }
 }
 
-/// Returns the names of all plugin files in a directory, sorted. Files of another system are included, so that their
-/// error is shown.
+/// Returns the names of all plugin files in a directory, sorted. Files of another system are included, so
+/// that their error is shown.
 fn plugin_names(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {

@@ -76,8 +76,8 @@ pub fn sign_command(file: &Path) -> String {
     format!("minisign -S -m {}", file.display())
 }
 
-/// Returns the key that signed a content. `signed` is the path of the signed file, next to which the signature file is.
-/// `read` passes the content in chunks to its argument.
+/// Returns the key that signed a content. `signed` is the path of the signed file, next to which the
+/// signature file is. `read` passes the content in chunks to its argument.
 pub(crate) fn signer<'a>(
     keys: &'a [TrustedKey],
     signed: &Path,

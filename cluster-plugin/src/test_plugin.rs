@@ -23,7 +23,8 @@ pub(crate) const TARGET: usize = 120;
 pub(crate) const NAME: usize = 184;
 pub(crate) const EXPORTS: usize = 328;
 
-/// Returns the file of `plugin-faulty`, which Cargo puts next to the test executable because it is a dev-dependency.
+/// Returns the file of `plugin-faulty`, which Cargo puts next to the test executable because it is a
+/// dev-dependency.
 pub(crate) fn plugin() -> Vec<u8> {
     let path = std::env::current_exe().unwrap().with_file_name(format!("libplugin_faulty{DLL_SUFFIX}"));
     fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))

@@ -1,7 +1,7 @@
 //! Protection of UDP datagrams with a shared secret. `authenticated_gossip` and the failure detector use it.
 //!
-//! [`Cipher`] encrypts and authenticates. Against recorded datagrams, put [`ReplayGuard::next_timestamp`] in each
-//! plaintext, and pass it to [`ReplayGuard::check`] at the receiver.
+//! [`Cipher`] encrypts and authenticates. Against recorded datagrams, put [`ReplayGuard::next_timestamp`] in
+//! each plaintext, and pass it to [`ReplayGuard::check`] at the receiver.
 
 use std::{
     collections::HashMap,
@@ -23,8 +23,8 @@ const SENDERS_MAX: usize = 20_000;
 
 /// AES-256-GCM with a key that HKDF-SHA256 (RFC 5869) derives from a secret.
 ///
-/// A datagram is `header | 12 bytes nonce | ciphertext | 16 bytes tag`. The nonce is the beginning of a keyed hash of
-/// the plaintext, as in RFC 5297. So it differs for different plaintexts, without random numbers.
+/// A datagram is `header | 12 bytes nonce | ciphertext | 16 bytes tag`. The nonce is the beginning of a keyed
+/// hash of the plaintext, as in RFC 5297. So it differs for different plaintexts, without random numbers.
 ///
 /// ```
 /// use cluster_sdk::datagram::Cipher;
@@ -41,11 +41,11 @@ pub struct Cipher {
     nonces: hmac::Key,
 }
 
-/// Latest timestamp of each sender `K`, in milliseconds since 1970. The timestamps of a sender must increase, and must
-/// agree with the clock of the receiver.
+/// Latest timestamp of each sender `K`, in milliseconds since 1970. The timestamps of a sender must increase,
+/// and must agree with the clock of the receiver.
 ///
-/// After a restart, earlier timestamps are not known, so datagrams from before the start are rejected. A sender whose
-/// clock is some seconds behind is accepted some seconds later.
+/// After a restart, earlier timestamps are not known, so datagrams from before the start are rejected. A
+/// sender whose clock is some seconds behind is accepted some seconds later.
 #[derive(Debug)]
 pub struct ReplayGuard<K> {
     clock_skew_max_ms: u64,
@@ -72,7 +72,8 @@ impl Cipher {
     /// Bytes that a datagram has in addition to its header and its plaintext.
     pub const OVERHEAD_BYTES: usize = NONCE_LEN + 16;
 
-    /// Derives the keys. `header` begins each datagram. Protocols that share a secret need different values of `salt`.
+    /// Derives the keys. `header` begins each datagram. Protocols that share a secret need different values
+    /// of `salt`.
     #[must_use]
     #[expect(clippy::expect_used, reason = "a derived key has 32 bytes, and the limit is 8,160")]
     pub fn new(header: &'static [u8], salt: &[u8], secret: &[u8]) -> Self {
@@ -96,7 +97,8 @@ impl Cipher {
         sealed.map(|()| [self.header, &nonce[..], &encrypted].concat()).unwrap_or_default()
     }
 
-    /// Decrypts a datagram into `plain`. Returns `None` if the datagram has another header or key, or was changed.
+    /// Decrypts a datagram into `plain`. Returns `None` if the datagram has another header or key, or was
+    /// changed.
     pub fn open(&self, datagram: &[u8], plain: &mut Vec<u8>) -> Option<()> {
         let (nonce, encrypted) = datagram.strip_prefix(self.header)?.split_first_chunk()?;
         plain.clear();
@@ -136,8 +138,8 @@ impl<K: Eq + Hash> ReplayGuard<K> {
         Self { clock_skew_max_ms, started_at, latest: HashMap::new(), cleaned_at: started_at, sent_at: 0 }
     }
 
-    /// Returns the timestamp for a datagram to send. It is greater than the last one, unless the clock was set back so
-    /// far that no receiver would accept that.
+    /// Returns the timestamp for a datagram to send. It is greater than the last one, unless the clock was
+    /// set back so far that no receiver would accept that.
     pub fn next_timestamp(&mut self, now: SystemTime) -> u64 {
         let now = timestamp(now);
         let next = now.max(self.sent_at.saturating_add(1));

@@ -34,7 +34,8 @@ pub struct LocalNode {
     /// Whether the node is part of the cluster now. If not, do not announce it. Do not announce that it
     /// leaves either, because it may return at any time.
     pub present: bool,
-    /// Whether the node is draining. Announce it [as leaving](Node::with_leaving), until this is `false` again.
+    /// Whether the node is draining. Announce it [as leaving](Node::with_leaving), until this is `false`
+    /// again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
     /// Why the check of the application fails. Announce the node [with this failure](Node::with_failure).
@@ -44,9 +45,9 @@ pub struct LocalNode {
     /// be rare.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,
-    /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of the
-    /// strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection is made again
-    /// only after the next regular heartbeat.
+    /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of
+    /// the strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection
+    /// is made again only after the next regular heartbeat.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub solicited: BTreeSet<String>,
 }
@@ -144,7 +145,8 @@ impl Default for LocalNode {
 }
 
 impl LocalNode {
-    /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no name.
+    /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no
+    /// name.
     #[must_use]
     pub fn description(&self) -> Option<Node> {
         let node =

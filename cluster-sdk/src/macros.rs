@@ -113,7 +113,8 @@ macro_rules! __plugin_entry {
     };
 }
 
-/// Makes a type an option that is written as a string: implements `Deserialize` through `FromStr`, and `JsonSchema`.
+/// Makes a type an option that is written as a string: implements `Deserialize` through `FromStr`, and
+/// `JsonSchema`.
 ///
 /// The message of the parse error appears with the place of the option. Further keys of the
 /// [JSON Schema](https://json-schema.org/understanding-json-schema/reference/string) may follow the type.

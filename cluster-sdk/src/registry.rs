@@ -24,10 +24,11 @@ use crate::{config::ConfigError, local::LocalNode};
 /// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
 /// - A node whose entry expires is silent, as if its heartbeats had ended. A node that leaves is removed
 ///   immediately.
-/// - A lost node is connected again only after it has changed its entry. The attribute `cluster-host.solicits` of the
-///   entries requests this change. Members do not show the attribute.
+/// - A lost node is connected again only after it has changed its entry. The attribute
+///   `cluster-host.solicits` of the entries requests this change. Members do not show the attribute.
 /// - An invalid entry is skipped. The topology shows the reason.
-/// - If two processes use one name, the later one is the member. The topology of the other shows the conflict.
+/// - If two processes use one name, the later one is the member. The topology of the other shows the
+///   conflict.
 /// - `cluster-host discover` and `doctor` only read.
 ///
 /// ```
@@ -81,7 +82,8 @@ pub trait Registry: Sized + 'static {
     /// Default time between two heartbeats, and between two lists.
     const INTERVAL: Duration = Duration::from_secs(3);
 
-    /// Returns the time between two heartbeats, for strategies with an option for it. All nodes need the same.
+    /// Returns the time between two heartbeats, for strategies with an option for it. All nodes need the
+    /// same.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
         let _: &Self::Config = config;
@@ -95,7 +97,8 @@ pub trait Registry: Sized + 'static {
         Vec::new()
     }
 
-    /// Connects to the store. Entries of clusters with other names must not be visible. Do not write anything.
+    /// Connects to the store. Entries of clusters with other names must not be visible. Do not write
+    /// anything.
     ///
     /// # Errors
     /// Any error that prevents the connection.
@@ -103,7 +106,8 @@ pub trait Registry: Sized + 'static {
 
     /// Writes the entry of a node, or renews it. The entry expires after `ttl`, by the clock of the store.
     /// Write all of the node: it implements `Serialize`. If the store has an entry of the same name with a
-    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or [has left](Node::has_left).
+    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or [has
+    /// left](Node::has_left).
     ///
     /// # Errors
     /// Any error that prevents it.
@@ -118,12 +122,13 @@ pub trait Registry: Sized + 'static {
         async move { self.announce(&node.clone().with_left(), ttl).await }
     }
 
-    /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list, and
-    /// names its key.
+    /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list,
+    /// and names its key.
     ///
     /// # Errors
-    /// Any error that prevents it. Do not return an empty list instead. Also return an error if no living node
-    /// has an entry and the store refuses writes: a daemon without a node has no other way to notice that outage.
+    /// Any error that prevents it. Do not return an empty list instead. Also return an error if no living
+    /// node has an entry and the store refuses writes: a daemon without a node has no other way to notice
+    /// that outage.
     fn list(&mut self) -> impl Future<Output = Result<Vec<Result<Node>>>>;
 
     /// Waits until an entry may have changed, if the store can notify. The list is then read immediately.

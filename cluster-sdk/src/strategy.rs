@@ -42,8 +42,8 @@ pub trait Strategy: Sized + 'static {
     const NAME: &'static str;
     /// Options of the strategy. Users see the doc comments of the type and its fields.
     type Config: DeserializeOwned + JsonSchema;
-    /// Whether the strategy sends [`LocalNode::description`] to the other nodes. If no strategy does, checks and draining
-    /// need the failure detector, and `cluster-host check` warns without it.
+    /// Whether the strategy sends [`LocalNode::description`] to the other nodes. If no strategy does, checks
+    /// and draining need the failure detector, and `cluster-host check` warns without it.
     const ANNOUNCES_LOCAL_NODE: bool = false;
 
     /// Returns errors of a config that its types cannot express.

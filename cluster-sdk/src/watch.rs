@@ -24,8 +24,8 @@ const LINKS_MAX: usize = 40;
 /// Watcher of some paths. Create another one after each change, because links and directories may have been
 /// replaced. To miss no change, create it before you read the files.
 ///
-/// It uses inotify on Linux, and `FSEvents` on macOS. Both miss changes that other machines make on a network file
-/// system.
+/// It uses inotify on Linux, and `FSEvents` on macOS. Both miss changes that other machines make on a network
+/// file system.
 #[derive(Debug)]
 pub struct FileWatcher {
     _watcher: RecommendedWatcher,
@@ -42,8 +42,8 @@ pub enum Change {
 }
 
 impl FileWatcher {
-    /// Starts to watch paths, which need not exist. If a path is a directory, its entries are watched too. This call
-    /// blocks for some file operations.
+    /// Starts to watch paths, which need not exist. If a path is a directory, its entries are watched too.
+    /// This call blocks for some file operations.
     ///
     /// # Errors
     /// The system has no watches left, or forbids to watch the directory of a file.
@@ -70,7 +70,8 @@ impl FileWatcher {
         };
         let config = Config::default().with_event_kinds(FILE_CHANGES);
         let mut watcher = RecommendedWatcher::new(on_event, config).map_err(io::Error::other)?;
-        // Parents come first, so they report a directory that is removed meanwhile. An ancestor may be unreadable.
+        // Parents come first, so they report a directory that is removed meanwhile. An ancestor may be
+        // unreadable.
         for directory in &all {
             if let Err(error) = watcher.watch(directory, RecursiveMode::NonRecursive)
                 && required.contains(directory)

@@ -1,7 +1,8 @@
-%% Runs cluster-host as part of an Erlang node. `docs/guides/child-process.md` of cluster-host describes the messages between both.
+%% Runs cluster-host as part of an Erlang node. `docs/guides/child-process.md` of cluster-host describes the
+%% messages between both.
 %%
-%% The process ends with this server, because its standard input is closed then. If it ends earlier or hangs, it is started again
-%% with the last members, so that the application notices nothing.
+%% The process ends with this server, because its standard input is closed then. If it ends earlier or hangs,
+%% it is started again with the last members, so that the application notices nothing.
 -module(cluster_host).
 -behaviour(gen_server).
 
@@ -24,8 +25,8 @@
 -define(RESTART_MS_MAX, 60000).
 %% Time limit for sending the leave message.
 -define(LEAVE_MS_MAX, 4000).
-%% The process receives a ping with each tick, and hangs if it does not answer for this number of ticks. Ticks are counted instead
-%% of time, so that a pause of the whole machine is not taken for a hang.
+%% The process receives a ping with each tick, and hangs if it does not answer for this number of ticks. Ticks
+%% are counted instead of time, so that a pause of the whole machine is not taken for a hang.
 -define(TICK_MS, 1000).
 -define(UNANSWERED_TICKS_MAX, 10).
 -define(AWAIT_INTERVAL_MS, 50).
@@ -269,8 +270,8 @@ terminate(_Reason, #state{port = Port} = State) ->
     end,
     close(State).
 
-%% While the process does not answer, its members can be out of date. If all topologies have the usual functions, the connections
-%% of Erlang show which members are no longer up.
+%% While the process does not answer, its members can be out of date. If all topologies have the usual
+%% functions, the connections of Erlang show which members are no longer up.
 correct(Members, #state{port = Port, unanswered_ticks = 0}) when is_port(Port) ->
     Members;
 correct(Members, #state{functions = Hidden}) ->
@@ -349,7 +350,8 @@ watch(#state{unanswered_ticks = Ticks} = State) ->
     send(#{type => ping}, State),
     State#state{unanswered_ticks = Ticks + 1}.
 
-%% The program of a port leads a process group. The group also contains cluster-host if the program is a script.
+%% The program of a port leads a process group. The group also contains cluster-host if the program is a
+%% script.
 kill(Port) ->
     case erlang:port_info(Port, os_pid) of
         {os_pid, Pid} -> os:cmd("kill -s KILL -- -" ++ integer_to_list(Pid));

@@ -11,7 +11,8 @@
 -type path() :: [term()].
 %% What becomes of one topology. Without `topology` and `delegated`, it is idle.
 -type translation() :: #{
-    %% The topology for cluster-host, its name there, and its options that are left out if they cause an error.
+    %% The topology for cluster-host, its name there, and its options that are left out if they cause an
+    %% error.
     topology => map(),
     name => binary(),
     optional => [path()],
@@ -35,10 +36,12 @@
     api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune, ready, reload,
     retry, state, stdio, tls
 ]).
-%% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA queries.
+%% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA
+%% queries.
 -define(START_TIMEOUT_MS, 10000).
 
-%% Returns the options as a map. The argument can also be that of libcluster's supervisor, or that of dns_cluster.
+%% Returns the options as a map. The argument can also be that of libcluster's supervisor, or that of
+%% dns_cluster.
 -spec options(term()) -> map().
 options([Topologies]) when not is_tuple(Topologies) ->
     options([Topologies, []]);
@@ -73,12 +76,14 @@ check_option(_, _) ->
 is_idle(Options) ->
     maps:get(query, Options, nil) =:= ignore.
 
-%% Returns whether a warning of cluster-host is true for the instance. cluster-host does not receive the delegated topologies.
+%% Returns whether a warning of cluster-host is true for the instance. cluster-host does not receive the
+%% delegated topologies.
 -spec applies(binary(), map()) -> boolean().
 applies(Warning, Options) ->
     string:find(Warning, "topologies: without a topology") =:= nomatch orelse delegated(Options) =:= [].
 
-%% Returns the program and the directory of further plugins. The program of this package has the plugins of cluster-host.
+%% Returns the program and the directory of further plugins. The program of this package has the plugins of
+%% cluster-host.
 -spec program(map()) -> {file:filename_all(), file:filename_all()}.
 program(Options) ->
     Included = filename:join(priv_directory(), "cluster-host"),
@@ -100,7 +105,8 @@ priv_directory() ->
         Directory -> Directory
     end.
 
-%% Returns the keys `config` and `optional` of the first message, for the current name and cookie of this node.
+%% Returns the keys `config` and `optional` of the first message, for the current name and cookie of this
+%% node.
 -spec start_message(map()) -> #{config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
@@ -139,7 +145,8 @@ uses_cookie(Options) ->
         _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options))
     end.
 
-%% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host cannot read.
+%% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host
+%% cannot read.
 failure_detector(Options) ->
     Default = #{secret => erlang:get_cookie()},
     case maps:get(failure_detector, Options, nil) of
@@ -208,7 +215,8 @@ check_function(_, _, {Module, Function, Arguments}) when is_atom(Module), is_ato
 check_function(_, connect, Connector) when not is_tuple(Connector), not is_function(Connector) -> ok;
 check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, function, arguments}", []).
 
-%% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the cookie of this node.
+%% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the
+%% cookie of this node.
 is_keyed_by_cookie(#{config := Config} = Topology) ->
     text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
         lists:all(fun(Key) -> maps:get(Key, Config, nil) =:= nil end, [secret, cookie_file, cookie_env]).

@@ -2,9 +2,9 @@
 -module(cluster_host_connector).
 -export([run/2, tag/1]).
 
-%% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that it is connected to.
-%% Over a new connection, these reports make `global` disconnect the healthy nodes from each other. This is the time that the
-%% node has for its reports before it is connected.
+%% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that
+%% it is connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from
+%% each other. This is the time that the node has for its reports before it is connected.
 -define(SETTLE_MS, 1000).
 %% A node that answers a probe later may have continued during the probe.
 -define(PROMPT_MS_MAX, 250).
@@ -13,8 +13,8 @@
 
 %% Carries out a request of cluster-host with the functions of its topology, and returns the result.
 %%
-%% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result has this key if the
-%% node does not answer.
+%% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result
+%% has this key if the node does not answer.
 -spec run(map(), cluster_host_config:functions()) -> map().
 run(Request, Functions) ->
     try
@@ -90,7 +90,8 @@ failure(Class, Reason, [{Module, Function, Arguments, _} | _]) ->
 failure(Class, Reason, _) ->
     text("~ts ~ts", [Class, tag(Reason)]).
 
-%% Returns the tag of a reason, or the name of an exception of Elixir. The rest can contain the arguments of a function.
+%% Returns the tag of a reason, or the name of an exception of Elixir. The rest can contain the arguments of a
+%% function.
 -spec tag(term()) -> binary().
 tag(#{'__struct__' := Module}) when is_atom(Module) -> module_name(Module);
 tag({error, Reason}) -> text("error ~ts", [tag(Reason)]);

@@ -2,7 +2,8 @@
 -module(cluster_host_dns_cluster).
 -export([take_topologies/1]).
 
-%% Returns the topology, unless there is no query, and the other options. `log` has no effect: each connection is logged.
+%% Returns the topology, unless there is no query, and the other options. `log` has no effect: each connection
+%% is logged.
 -spec take_topologies(map()) -> {[{dns_cluster, map()}], map()}.
 take_topologies(#{resolver := _}) ->
     cluster_host_config:invalid([resolver], "is not supported; remove it, or use the strategy \"dns\" with `nameservers`", []);

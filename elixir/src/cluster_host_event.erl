@@ -1,5 +1,5 @@
-%% Members and events as the functions of `cluster_host` return them: those of the HTTP API, with atoms as keys, types, states
-%% and names of nodes.
+%% Members and events as the functions of `cluster_host` return them: those of the HTTP API, with atoms as
+%% keys, types, states and names of nodes.
 -module(cluster_host_event).
 -export([new/1, member/1, differences/2, atom/1]).
 

@@ -1,5 +1,5 @@
-%% The supervisor of one `ClusterHost`. Its children are the server `cluster_host`, and the supervisor of libcluster if a topology
-%% needs it.
+%% The supervisor of one `ClusterHost`. Its children are the server `cluster_host`, and the supervisor of
+%% libcluster if a topology needs it.
 -module(cluster_host_instance).
 -behaviour(supervisor).
 

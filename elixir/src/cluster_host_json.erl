@@ -21,8 +21,8 @@ decode(Text) ->
 
 -else.
 
-%% Earlier versions of OTP have no module `json`. This `decode` reads what cluster-host writes: no white space between tokens, no
-%% fractions, and characters outside of ASCII unescaped.
+%% Earlier versions of OTP have no module `json`. This `decode` reads what cluster-host writes: no white space
+%% between tokens, no fractions, and characters outside of ASCII unescaped.
 
 encode(nil) -> <<"null">>;
 encode(Value) when is_boolean(Value) -> atom_to_binary(Value, utf8);

@@ -1,7 +1,8 @@
-%% Translates a topology whose strategy is a module for libcluster. The reference is the behaviour of libcluster 3.5.0.
+%% Translates a topology whose strategy is a module for libcluster. The reference is the behaviour of
+%% libcluster 3.5.0.
 %%
-%% libcluster ignores the options that it does not read. So each other option is optional here: cluster-host uses it if it can,
-%% and otherwise logs a warning.
+%% libcluster ignores the options that it does not read. So each other option is optional here: cluster-host
+%% uses it if it can, and otherwise logs a warning.
 -module(cluster_host_libcluster).
 -export([translate/3]).
 
@@ -12,7 +13,8 @@
     kubernetes_node_basename, kubernetes_selector, kubernetes_namespace, kubernetes_service_name, kubernetes_master,
     kubernetes_cluster_name, kubernetes_service_account_path, kubernetes_ip_lookup_mode, kubernetes_trusted_peer_cert_file, mode
 ]).
-%% The modules that are translated, each with its strategy and with the options that decide which nodes it finds.
+%% The modules that are translated, each with its strategy and with the options that decide which nodes it
+%% finds.
 -define(MODULES, #{
     'Elixir.Cluster.Strategy.Gossip' => {gossip, ?GOSSIP},
     'Elixir.Cluster.Strategy.AuthenticatedGossip' => {authenticated_gossip, [max_clock_skew | ?GOSSIP]},
@@ -84,7 +86,8 @@ is_json(Value) ->
         throw:{invalid, _} -> false
     end.
 
-%% libcluster accepts each number as an interval, also one below the minimum of cluster-host. Other values are errors there too.
+%% libcluster accepts each number as an interval, also one below the minimum of cluster-host. Other values are
+%% errors there too.
 wrong_intervals(Strategy, Config) ->
     Polls = lists:member(Strategy, [dns, kubernetes, kubernetes_dns, kubernetes_dns_srv]),
     [polling_interval || Polls, not is_integer(maps:get(polling_interval, Config, nil))].
@@ -176,7 +179,8 @@ config(Strategy, Config, _) when Strategy =:= gossip; Strategy =:= authenticated
 config(_, Config, _) ->
     {run, Config, []}.
 
-%% libcluster starts with other values too, which usually come from a variable that is not set, and connects no node.
+%% libcluster starts with other values too, which usually come from a variable that is not set, and connects
+%% no node.
 run_if(Checks, Config) ->
     case [Key || {Key, IsValid} <- Checks, is_map_key(Key, Config), not IsValid(map_get(Key, Config))] of
         [] -> {run, Config, []};
@@ -223,8 +227,8 @@ master(Host, Domain) when is_binary(Host) ->
 master(Other, _) ->
     Other.
 
-%% libcluster always sends to `multicast_addr`, whether that is a group or a broadcast address. `broadcast_only` only decides whether
-%% it joins the group, and reads `multicast_if`.
+%% libcluster always sends to `multicast_addr`, whether that is a group or a broadcast address.
+%% `broadcast_only` only decides whether it joins the group, and reads `multicast_if`.
 broadcast(Config) ->
     IsOnly = not lists:member(maps:get(broadcast_only, Config, nil), [nil, false]),
     Rest = maps:without([multicast_if, multicast_ttl], Config),

@@ -1,4 +1,5 @@
-%% Translates the options of libcluster_postgres 0.2, which are those of a connection of Postgrex, to the strategy `postgres`.
+%% Translates the options of libcluster_postgres 0.2, which are those of a connection of Postgrex, to the
+%% strategy `postgres`.
 -module(cluster_host_postgrex).
 -export([translate/2]).
 
@@ -12,7 +13,8 @@
 %% Options of `ssl` that are translated, or that cannot make the verification of the server stricter.
 -define(SSL, [verify, cacertfile, cacerts, certfile, keyfile, server_name_indication, customize_hostname_check, versions, depth]).
 
-%% Returns the options of the strategy and the keys that have no effect, or the option that only Postgrex can follow.
+%% Returns the options of the strategy and the keys that have no effect, or the option that only Postgrex can
+%% follow.
 -spec translate(map(), atom()) -> {run, map(), [term()]} | {delegate, ssl}.
 translate(Written, Cookie) ->
     Config = maps:filter(fun(_, Value) -> Value =/= nil end, Written),
@@ -21,7 +23,8 @@ translate(Written, Cookie) ->
         url => url(Config),
         password => case option(password, "PGPASSWORD", <<>>, Config) of <<>> -> nil; Password -> Password end,
         channel_name => Channel,
-        %% The channel separates the clusters of one database. It can be the cookie, so the table has only a short hash of it.
+        %% The channel separates the clusters of one database. It can be the cookie, so the table has only a
+        %% short hash of it.
         cluster => <<"channel-", (binary:encode_hex(binary:part(erlang:md5(text(Channel)), 0, 4)))/binary>>
     },
     case tls(Config) of

@@ -1,4 +1,5 @@
-%% Finds out whether a node runs, and why it refuses a connection. Neither makes a connection of the Erlang distribution.
+%% Finds out whether a node runs, and why it refuses a connection. Neither makes a connection of the Erlang
+%% distribution.
 %%
 %% The protocol is described at https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html.
 -module(cluster_host_probe).
@@ -6,7 +7,8 @@
 -export_type([result/0]).
 
 -type address() :: {inet:ip_address(), inet:port_number()}.
-%% `silent` means that the node may be paused. With `unknown`, the node uses a transport that cannot be probed.
+%% `silent` means that the node may be paused. With `unknown`, the node uses a transport that cannot be
+%% probed.
 -type result() :: {answered, address()} | {silent | absent, Reason :: unicode:chardata()} | unknown.
 
 %% Time limit of each step.
@@ -14,8 +16,8 @@
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
 -define(FLAGS, 16#407070F94).
 
-%% Opens the port of a node, closes the sending side, and waits until the node closes too. The kernel accepts connections for a
-%% paused node, but does not close them. The node logs nothing, with and without TLS.
+%% Opens the port of a node, closes the sending side, and waits until the node closes too. The kernel accepts
+%% connections for a paused node, but does not close them. The node logs nothing, with and without TLS.
 -spec probe(node()) -> result().
 probe(Node) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),
@@ -85,8 +87,8 @@ refusal(Node, Address) ->
             end
     end.
 
-%% Begins a handshake, in which a node sends its name before the cookies are compared. The own name is always the same, because
-%% the node stores each name indefinitely.
+%% Begins a handshake, in which a node sends its name before the cookies are compared. The own name is always
+%% the same, because the node stores each name indefinitely.
 ask_name(Socket) ->
     Own = <<"probing-", (atom_to_binary(node(), utf8))/binary>>,
     _ = gen_tcp:send(Socket, <<$N, ?FLAGS:64, (_Creation = 4):32, (byte_size(Own)):16, Own/binary>>),
@@ -126,7 +128,8 @@ epmd(Function, Arguments) ->
         false -> apply(erl_epmd, Function, Arguments)
     end.
 
-%% Runs a function that has no time limit of its own. Returns `Late` after the limit, and `unknown` if the function fails.
+%% Runs a function that has no time limit of its own. Returns `Late` after the limit, and `unknown` if the
+%% function fails.
 within(Function, Late) ->
     {Caller, Tag} = {self(), make_ref()},
     Pid = spawn_link(fun() -> Caller ! {Tag, try Function() catch _:_ -> unknown end} end),

@@ -1,6 +1,8 @@
-%% Hides a value from `sys:get_status`, from crash reports and from the reports of supervisors, which show only `#Fun<...>`.
+%% Hides a value from `sys:get_status`, from crash reports and from the reports of supervisors, which show
+%% only `#Fun<...>`.
 %%
-%% A function is valid only while its module is unchanged. So this module contains nothing else, and survives code upgrades.
+%% A function is valid only while its module is unchanged. So this module contains nothing else, and survives
+%% code upgrades.
 -module(cluster_host_secret).
 -export([hide/1, reveal/1]).
 -export_type([hidden/1]).

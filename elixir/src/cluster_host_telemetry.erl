@@ -1,5 +1,5 @@
-%% Passes events to the library `telemetry`, in their order. Its handlers run in a process of their own, so they can call
-%% `cluster_host`, and cannot delay it.
+%% Passes events to the library `telemetry`, in their order. Its handlers run in a process of their own, so
+%% they can call `cluster_host`, and cannot delay it.
 -module(cluster_host_telemetry).
 -export([start_link/0, notify/2]).
 -export([loop/1]).

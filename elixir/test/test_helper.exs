@@ -216,5 +216,6 @@ ExUnit.after_suite(fn %{total: total, failures: failures, excluded: excluded} ->
   IO.puts("test result: #{result}. #{total - failures - excluded} passed; #{failures} failed")
 end)
 
-# `make test-real` includes the tests that need Gleam or PostgreSQL, and `make test-long` those that need rebar3.
+# `make test-real` includes the tests that need Gleam or PostgreSQL, and `make test-long` those that need
+# rebar3.
 ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3])

@@ -29,8 +29,8 @@ pub(crate) struct Api<'a> {
 }
 
 impl<'a> Api<'a> {
-    /// Loads the credentials, and returns the API of each region. The AWS settings provide the default region and
-    /// endpoint.
+    /// Loads the credentials, and returns the API of each region. The AWS settings provide the default region
+    /// and endpoint.
     pub(crate) async fn in_regions(
         service: &'static str,
         regions: &[String],

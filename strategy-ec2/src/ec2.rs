@@ -26,10 +26,11 @@ pub struct Ec2;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Ec2Config {
-    /// Filters of `DescribeInstances` with their values, such as `{ "tag:cluster" = ["shop"] }`. An instance must
-    /// match all filters. `{}` selects all running instances. Required without `auto_scaling_groups`.
+    /// Filters of `DescribeInstances` with their values, such as `{ "tag:cluster" = ["shop"] }`. An instance
+    /// must match all filters. `{}` selects all running instances. Required without `auto_scaling_groups`.
     filters: Option<BTreeMap<String, Vec<String>>>,
-    /// Names of Auto Scaling groups, such as `["shop-blue", "shop-green"]`. An instance must be in one of the groups.
+    /// Names of Auto Scaling groups, such as `["shop-blue", "shop-green"]`. An instance must be in one of the
+    /// groups.
     #[serde(default)]
     auto_scaling_groups: Vec<String>,
     /// Template for the names of nodes, such as "shop@{ip}". Placeholders: `ip`, `id`, `type`, `zone`, and

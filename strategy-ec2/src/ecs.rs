@@ -23,7 +23,8 @@ const PAGE_TASKS_MAX: usize = 100;
 /// Strategy `ecs`.
 pub struct Ecs;
 
-/// Options of the `ecs` strategy, which finds the running tasks of Amazon ECS. Tasks need the network mode `awsvpc`.
+/// Options of the `ecs` strategy, which finds the running tasks of Amazon ECS. Tasks need the network mode
+/// `awsvpc`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EcsConfig {

@@ -1,7 +1,8 @@
-//! Strategies `ec2` and `ecs`: discover the running instances of Amazon EC2, and the running tasks of Amazon ECS.
+//! Strategies `ec2` and `ecs`: discover the running instances of Amazon EC2, and the running tasks of Amazon
+//! ECS.
 //!
-//! The AWS SDK for Rust provides the credentials and signs the requests. `cluster-sdk` provides the interval, the
-//! retries and the errors.
+//! The AWS SDK for Rust provides the credentials and signs the requests. `cluster-sdk` provides the interval,
+//! the retries and the errors.
 
 mod api;
 mod ec2;

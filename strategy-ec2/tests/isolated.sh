@@ -1,5 +1,6 @@
 #!/bin/sh
-# Runs a program with a loopback interface and without another network. All processes that it starts end with it.
+# Runs a program with a loopback interface and without another network. All processes that it starts end with
+# it.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
 if unshare --user --map-root-user --net true 2>/dev/null; then

@@ -1,5 +1,5 @@
-//! Runs a strategy: `run_strategy STRATEGY CONFIG`. Prints each report and each change of the health as a line of
-//! JSON, until its standard input ends.
+//! Runs a strategy: `run_strategy STRATEGY CONFIG`. Prints each report and each change of the health as a
+//! line of JSON, until its standard input ends.
 
 use std::{io, process::ExitCode, sync::mpsc, thread, time::Duration};
 

@@ -1,8 +1,8 @@
 //! Option `allow`: the networks whose nodes are accepted.
 //!
-//! Without this option, any machine that can reach the port can announce any host, and a connector then connects to it.
-//! With this option, a node is accepted only if the host part of its name is an IP address in one of the networks.
-//! Addresses outside of the networks are left out.
+//! Without this option, any machine that can reach the port can announce any host, and a connector then
+//! connects to it. With this option, a node is accepted only if the host part of its name is an IP address in
+//! one of the networks. Addresses outside of the networks are left out.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -34,8 +34,8 @@ impl Allow {
         self.0.is_none()
     }
 
-    /// Whether the host part of a node name is accepted. Host names are not accepted, because their addresses are not
-    /// known here.
+    /// Whether the host part of a node name is accepted. Host names are not accepted, because their addresses
+    /// are not known here.
     pub(crate) fn host(&self, host: &str) -> bool {
         let Some(networks) = &self.0 else { return true };
         // Some names have brackets, as in a URL: `app@[fd00::1]`.

@@ -1,10 +1,10 @@
 //! Encryption of libcluster's `AuthenticatedGossip`: AES-256-GCM, which detects every change of a datagram.
 //!
-//! The key for libcluster is derived in the same way as in libcluster. Other messages of the daemon have a different
-//! header and a different key, so the two kinds cannot be confused.
+//! The key for libcluster is derived in the same way as in libcluster. Other messages of the daemon have a
+//! different header and a different key, so the two kinds cannot be confused.
 //!
-//! The nonces of a daemon are derived from the plaintext, and those of libcluster are random. This shows which
-//! datagrams for libcluster were sent by a daemon.
+//! The nonces of a daemon are derived from the plaintext, and those of libcluster are random. This shows
+//! which datagrams for libcluster were sent by a daemon.
 
 use cluster_sdk::datagram::Cipher;
 

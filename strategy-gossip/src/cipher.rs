@@ -1,7 +1,7 @@
 //! Encryption of libcluster's `Gossip` with `secret`: AES-256-CBC with the key SHA-256(secret).
 //!
-//! This encryption has no salt, no authentication and no protection against replays. It separates clusters on the same
-//! network, but does not stop an attacker. Prefer `authenticated_gossip`.
+//! This encryption has no salt, no authentication and no protection against replays. It separates clusters on
+//! the same network, but does not stop an attacker. Prefer `authenticated_gossip`.
 
 use std::fmt;
 
@@ -40,8 +40,8 @@ impl Cipher {
 
     /// Encrypts a message.
     ///
-    /// The IV must be new and unpredictable, because equal IVs show which messages have the same beginning. It is a
-    /// keyed hash of the message and its timestamp.
+    /// The IV must be new and unpredictable, because equal IVs show which messages have the same beginning.
+    /// It is a keyed hash of the message and its timestamp.
     pub(crate) fn encrypt(&self, plain: &[u8], timestamp: u64) -> Vec<u8> {
         let hash =
             Sha256::new().chain_update(self.key).chain_update(timestamp.to_be_bytes()).chain_update(plain);

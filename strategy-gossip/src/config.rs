@@ -26,71 +26,74 @@ const LIST_MAX: usize = 8;
 /// Minimum of `heartbeat_interval`. Shorter intervals would only cause load.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Options of the strategies `gossip` and `authenticated_gossip`. The names are those of libcluster, so that a
-/// configuration can be copied. If a default or a meaning is different, the description of the option contains this.
+/// Options of the strategies `gossip` and `authenticated_gossip`. The names are those of libcluster, so that
+/// a configuration can be copied. If a default or a meaning is different, the description of the option
+/// contains this.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct Config {
-    /// UDP port to receive at and to send to. All nodes of a cluster use the same port, and several nodes on one
-    /// machine share it. Default 45892, as in libcluster.
+    /// UDP port to receive at and to send to. All nodes of a cluster use the same port, and several nodes on
+    /// one machine share it. Default 45892, as in libcluster.
     pub port: NonZeroU16,
-    /// Address to bind to. On Linux, a socket that is bound to one address receives no multicast and no broadcast, so
-    /// this option is useful only with `unicast`. To choose an interface, set `multicast_if`. Default 0.0.0.0.
+    /// Address to bind to. On Linux, a socket that is bound to one address receives no multicast and no
+    /// broadcast, so this option is useful only with `unicast`. To choose an interface, set `multicast_if`.
+    /// Default 0.0.0.0.
     pub if_addr: Ipv4Addr,
-    /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on machines
-    /// with several networks or without a default route. 127.0.0.1 limits gossip to this machine. Default: the
-    /// interface of the routing table.
+    /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on
+    /// machines with several networks or without a default route. 127.0.0.1 limits gossip to this machine.
+    /// Default: the interface of the routing table.
     pub multicast_if: Option<Ipv4Addr>,
-    /// Multicast group that heartbeats are sent to and received from, or a list of groups. With `broadcast_only`: the
-    /// broadcast address. Default ["233.252.1.32", "230.1.1.251"]: the defaults of libcluster since version 3.3 and
-    /// before.
+    /// Multicast group that heartbeats are sent to and received from, or a list of groups. With
+    /// `broadcast_only`: the broadcast address. Default ["233.252.1.32", "230.1.1.251"]: the defaults of
+    /// libcluster since version 3.3 and before.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Ipv4Addr>")]
     pub multicast_addr: Vec<Ipv4Addr>,
-    /// Number of routers that a multicast heartbeat may pass. 1 limits heartbeats to the local network, and 0 to this
-    /// machine. Default 1, as in libcluster.
+    /// Number of routers that a multicast heartbeat may pass. 1 limits heartbeats to the local network, and 0
+    /// to this machine. Default 1, as in libcluster.
     pub multicast_ttl: u8,
-    /// Whether to send to the broadcast address in `multicast_addr`, for example "10.0.0.255", instead of multicast
-    /// groups. `multicast_if` and `multicast_ttl` have no effect then. Default false, as in libcluster.
+    /// Whether to send to the broadcast address in `multicast_addr`, for example "10.0.0.255", instead of
+    /// multicast groups. `multicast_if` and `multicast_ttl` have no effect then. Default false, as in
+    /// libcluster.
     pub broadcast_only: bool,
-    /// Secret of the cluster: a string, { file = "/run/secrets/gossip" } or { env = "SECRET" }. Nodes with different
-    /// secrets ignore each other. The secret is read again every 5 s. To replace it without losing a member, write a
-    /// list: the first secret protects sent heartbeats, and all of them are accepted. Default of
-    /// `authenticated_gossip`: the Erlang cookie. Default of `gossip`: none, so that any machine on the network can add
-    /// nodes.
+    /// Secret of the cluster: a string, { file = "/run/secrets/gossip" } or { env = "SECRET" }. Nodes with
+    /// different secrets ignore each other. The secret is read again every 5 s. To replace it without losing
+    /// a member, write a list: the first secret protects sent heartbeats, and all of them are accepted.
+    /// Default of `authenticated_gossip`: the Erlang cookie. Default of `gossip`: none, so that any machine
+    /// on the network can add nodes.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// Whether `secret` is written as `0x` and two hexadecimal digits for each byte. Set it if nodes with libcluster
-    /// have a secret that is not text. Default false. Not in libcluster.
+    /// Whether `secret` is written as `0x` and two hexadecimal digits for each byte. Set it if nodes with
+    /// libcluster have a secret that is not text. Default false. Not in libcluster.
     pub secret_is_hex: bool,
-    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Write the same as for the connector
-    /// `erlang`. Default `$HOME/.erlang.cookie`.
+    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Write the same as for the
+    /// connector `erlang`. Default `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
-    /// Environment variable with the Erlang cookie, for `authenticated_gossip` without a `secret`. It replaces
-    /// `cookie_file`. Default: none.
+    /// Environment variable with the Erlang cookie, for `authenticated_gossip` without a `secret`. It
+    /// replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,
-    /// Maximum difference between the clocks of two nodes, for `authenticated_gossip`. Heartbeats with an older or
-    /// newer timestamp are ignored. Default 30s, as in libcluster.
+    /// Maximum difference between the clocks of two nodes, for `authenticated_gossip`. Heartbeats with an
+    /// older or newer timestamp are ignored. Default 30s, as in libcluster.
     pub max_clock_skew: ConfigDuration,
-    /// Seeds: addresses or DNS names of other nodes, for example "10.0.0.5" or "seed.example:45892". The default port is
-    /// `port`. This is for networks without multicast, such as most clouds. One running seed is enough to join: the node
-    /// learns the other addresses from it. Names are resolved every 30 s, to IPv4 addresses. Default: none. Not in
-    /// libcluster.
+    /// Seeds: addresses or DNS names of other nodes, for example "10.0.0.5" or "seed.example:45892". The
+    /// default port is `port`. This is for networks without multicast, such as most clouds. One running seed
+    /// is enough to join: the node learns the other addresses from it. Names are resolved every 30 s, to IPv4
+    /// addresses. Default: none. Not in libcluster.
     pub unicast: Vec<Target>,
-    /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so are nodes
-    /// whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
+    /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so
+    /// are nodes whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
     pub allow: Option<Vec<Network>>,
-    /// Number of different node names that are accepted while the topology runs. A BEAM node never frees the memory of
-    /// a name, so this limits the effect of invented names. Default 100000; in libcluster 10000.
+    /// Number of different node names that are accepted while the topology runs. A BEAM node never frees the
+    /// memory of a name, so this limits the effect of invented names. Default 100000; in libcluster 10000.
     pub max_new_node_names: NonZeroU32,
-    /// Longest time between two heartbeats. Each next one is sent after a random part of it. With more than 100
-    /// members, heartbeats become rarer, so that their total number stays the same. With the failure detector, this
-    /// begins at 5 members. Default 5s, as in libcluster.
+    /// Longest time between two heartbeats. Each next one is sent after a random part of it. With more than
+    /// 100 members, heartbeats become rarer, so that their total number stays the same. With the failure
+    /// detector, this begins at 5 members. Default 5s, as in libcluster.
     pub heartbeat_interval: ConfigDuration,
-    /// Time without a heartbeat after which a node is silent. With `connect = "none"` it is then `down`. It grows with
-    /// the time between heartbeats. Default 30s. libcluster has no such time.
+    /// Time without a heartbeat after which a node is silent. With `connect = "none"` it is then `down`. It
+    /// grows with the time between heartbeats. Default 30s. libcluster has no such time.
     pub heartbeat_timeout: ConfigDuration,
 }
 
@@ -134,7 +137,8 @@ pub(crate) const DEFAULT_GROUPS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(233, 252, 1, 32), Ipv4Addr::new(230, 1, 1, 251)];
 
 impl Config {
-    /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not protected.
+    /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not
+    /// protected.
     pub(crate) fn secrets(&self, kind: StrategyKind) -> Vec<Secret> {
         if kind == StrategyKind::Gossip || !self.secret.is_empty() {
             return self.secret.clone();

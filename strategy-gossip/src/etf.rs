@@ -1,8 +1,9 @@
-//! Reader and writer for the part of Erlang's external term format that heartbeats use: maps with atoms and binaries.
+//! Reader and writer for the part of Erlang's external term format that heartbeats use: maps with atoms and
+//! binaries.
 //!
-//! Any machine on the network can send these bytes, up to a million datagrams per second. The crate `eetf` builds a
-//! complete term, which takes 139 ns and one allocation per atom, and allocates according to counts in the datagram.
-//! This reader takes 18 ns, because it borrows from the datagram. It:
+//! Any machine on the network can send these bytes, up to a million datagrams per second. The crate `eetf`
+//! builds a complete term, which takes 139 ns and one allocation per atom, and allocates according to counts
+//! in the datagram. This reader takes 18 ns, because it borrows from the datagram. It:
 //!
 //! - does not allocate, except for a name in Latin-1 that is not ASCII;
 //! - skips terms of any type and depth with a counter instead of recursion;
@@ -52,8 +53,8 @@ impl<'a> Reader<'a> {
         self.bytes
     }
 
-    /// Reads the start of a map, and returns its number of pairs. The number may be wrong, so use it only for a loop
-    /// that ends at the first error.
+    /// Reads the start of a map, and returns its number of pairs. The number may be wrong, so use it only for
+    /// a loop that ends at the first error.
     pub(crate) fn map(&mut self) -> Option<u32> {
         if self.byte()? == tag::MAP { self.u32() } else { None }
     }
@@ -101,8 +102,8 @@ impl<'a> Reader<'a> {
 
     /// Skips one term of any type.
     pub(crate) fn skip(&mut self) -> Option<()> {
-        // Number of terms that follow. Nested terms only increase this number, so depth does not need a stack. Each
-        // term has at least one byte, so a wrong count fails at the end of the bytes.
+        // Number of terms that follow. Nested terms only increase this number, so depth does not need a
+        // stack. Each term has at least one byte, so a wrong count fails at the end of the bytes.
         let mut remaining = 1_u64;
         while remaining > 0 {
             let inner = self.skip_head()?;
@@ -161,8 +162,8 @@ impl<'a> Reader<'a> {
 
     /// Skips the rest of a reference, port or pid: the atom of its node, and the numbers before and after it.
     fn skip_identifier(&mut self, tag: u8) -> Option<()> {
-        // Number of bytes after the atom. If `counted` is true, four bytes follow for each number that is counted
-        // before the atom.
+        // Number of bytes after the atom. If `counted` is true, four bytes follow for each number that is
+        // counted before the atom.
         let (fixed, counted) = match tag {
             101 | 102 => (5, false), // REFERENCE, PORT
             103 => (9, false),       // PID
@@ -216,8 +217,8 @@ pub(crate) fn write_map(buffer: &mut Vec<u8>, pairs: usize) {
     buffer.extend_from_slice(&u32::try_from(pairs).unwrap_or(u32::MAX).to_be_bytes());
 }
 
-/// Writes an atom like OTP 26: with tag 119, or with tag 118 if it has more than 255 bytes. All versions since R16 can
-/// read it.
+/// Writes an atom like OTP 26: with tag 119, or with tag 118 if it has more than 255 bytes. All versions
+/// since R16 can read it.
 pub(crate) fn write_atom(buffer: &mut Vec<u8>, text: &str) {
     if let Ok(length) = u8::try_from(text.len()) {
         buffer.extend_from_slice(&[tag::SMALL_ATOM_UTF8, length]);

@@ -1,6 +1,7 @@
 //! Entry points of `make fuzz`. An input is a sequence of datagrams, each after its length (u16).
 //!
-//! A node receives each datagram unchanged, and then correctly encrypted. So the fuzzer does not need the secret.
+//! A node receives each datagram unchanged, and then correctly encrypted. So the fuzzer does not need the
+//! secret.
 
 use std::{
     iter,

@@ -40,8 +40,8 @@ impl Health {
         self.shown.insert(problem, (reason.into(), None));
     }
 
-    /// Sets a problem that ends by itself. If several nodes cause it, the first reason stays while it is renewed.
-    /// Otherwise, each datagram would cause an event and a log line.
+    /// Sets a problem that ends by itself. If several nodes cause it, the first reason stays while it is
+    /// renewed. Otherwise, each datagram would cause an event and a log line.
     pub(crate) fn set_until(&mut self, problem: Problem, reason: impl Into<Reason>, end: Instant) {
         let reason = reason.into();
         if self.shown.get(&problem).is_some_and(|(shown, _)| *shown != reason) {

@@ -1,8 +1,9 @@
-//! Strategies `gossip` and `authenticated_gossip`: nodes find each other with UDP heartbeats, and need no other
-//! service.
+//! Strategies `gossip` and `authenticated_gossip`: nodes find each other with UDP heartbeats, and need no
+//! other service.
 //!
-//! `authenticated_gossip` encrypts and authenticates all datagrams. `gossip` does not, and exists for older nodes. Both
-//! exchange heartbeats with libcluster nodes: `protection.rs` and `message.rs` describe the bytes.
+//! `authenticated_gossip` encrypts and authenticates all datagrams. `gossip` does not, and exists for older
+//! nodes. Both exchange heartbeats with libcluster nodes: `protection.rs` and `message.rs` describe the
+//! bytes.
 //!
 //! In addition to libcluster:
 //!
@@ -11,8 +12,8 @@
 //! - Without multicast, one seed is enough to join.
 //! - Nodes without heartbeats are `down`.
 //!
-//! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles datagrams
-//! without I/O, and `runtime.rs` has the sockets.
+//! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles
+//! datagrams without I/O, and `runtime.rs` has the sockets.
 
 mod allow;
 mod authenticated;

@@ -1,7 +1,7 @@
 //! Messages of the gossip protocol: heartbeats, leave messages, and lists of members.
 //!
-//! A message is a map in Erlang's external term format. Its first key is the kind of the message, and the value is the
-//! sender:
+//! A message is a map in Erlang's external term format. Its first key is the kind of the message, and the
+//! value is the sender:
 //!
 //! ```text
 //! 131                          version of the format
@@ -27,20 +27,21 @@
 //!   119 4 "rest"               109 00000004 U32    page: number of members after it
 //! ```
 //!
-//! libcluster nodes ignore these messages. For them, each heartbeat is sent a second time in the format of libcluster:
+//! libcluster nodes ignore these messages. For them, each heartbeat is sent a second time in the format of
+//! libcluster:
 //!
 //! ```text
 //! 131 116 00000001
 //!   118 0004 "node"            119 LL NAME         118 LLLL NAME if the name has more than 255 bytes
 //! ```
 //!
-//! libcluster after 3.5 accepts only this map. Other daemons ignore this copy, because it has no cluster. They
-//! recognise it by the tag 118 of the key: Erlang writes this key with tag 100 (until OTP 25) or 119. There is no such
-//! copy of a leave message, because libcluster would connect to the leaving node.
+//! libcluster after 3.5 accepts only this map. Other daemons ignore this copy, because it has no cluster.
+//! They recognise it by the tag 118 of the key: Erlang writes this key with tag 100 (until OTP 25) or 119.
+//! There is no such copy of a leave message, because libcluster would connect to the leaving node.
 //!
-//! The keys are a few constant atoms, and the values are binaries, because an Erlang node never frees an atom. Atoms
-//! are read in all four encodings, and unknown keys are skipped. [`crate::protection`] describes the rest of a
-//! datagram.
+//! The keys are a few constant atoms, and the values are binaries, because an Erlang node never frees an
+//! atom. Atoms are read in all four encodings, and unknown keys are skipped. [`crate::protection`] describes
+//! the rest of a datagram.
 
 use std::{borrow::Cow, net::Ipv4Addr, num::NonZeroU16, time::Duration};
 
@@ -137,8 +138,8 @@ impl<'a> Message<'a> {
         Self { sender, cluster: None, incarnation: None, content }
     }
 
-    /// Reads the message at the start of the bytes, and returns it with the remaining bytes. Returns `None` if any part
-    /// of the message is not valid.
+    /// Reads the message at the start of the bytes, and returns it with the remaining bytes. Returns `None`
+    /// if any part of the message is not valid.
     pub(crate) fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut reader = Reader::open(bytes)?;
         let mut fields = Fields::default();

@@ -7,11 +7,13 @@ use socket2::Socket;
 /// Lets several nodes of one machine bind the same port. Each of them receives multicast and broadcast.
 pub(crate) fn share_port(socket: &Socket) -> io::Result<()> {
     socket.set_reuse_address(true)?;
-    // macOS shares a port only with `SO_REUSEPORT`. On Linux, the sockets of libcluster could not use the port then.
+    // macOS shares a port only with `SO_REUSEPORT`. On Linux, the sockets of libcluster could not use the
+    // port then.
     if cfg!(target_os = "linux") { Ok(()) } else { socket.set_reuse_port(true) }
 }
 
-/// Receives only the groups that this socket has joined. By default, Linux also delivers the groups of other programs.
+/// Receives only the groups that this socket has joined. By default, Linux also delivers the groups of other
+/// programs.
 #[cfg(target_os = "linux")]
 pub(crate) fn exclude_other_groups(socket: &Socket) -> io::Result<()> {
     socket.set_multicast_all_v4(false)

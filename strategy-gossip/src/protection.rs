@@ -7,8 +7,9 @@
 //!                         "LCAG" 01 | 12 bytes nonce | AES-256-GCM of timestamp | name        for libcluster
 //! ```
 //!
-//! The first two are the formats of libcluster's `Gossip`, and the last one is that of its `AuthenticatedGossip`. See
-//! [`crate::message`] for the messages, [`crate::cipher`] and [`crate::authenticated`] for the encryption.
+//! The first two are the formats of libcluster's `Gossip`, and the last one is that of its
+//! `AuthenticatedGossip`. See [`crate::message`] for the messages, [`crate::cipher`] and
+//! [`crate::authenticated`] for the encryption.
 
 use crate::{
     authenticated::{AuthenticatedCipher, Header},
@@ -18,8 +19,8 @@ use crate::{
 
 /// First bytes of a message of `gossip`.
 pub(crate) const PREFIX: &[u8] = b"heartbeat::";
-/// Maximum size of a datagram, sent or received. On nearly all networks it fits in one packet. So one lost packet loses
-/// one heartbeat, and no sender can make routers reassemble packets.
+/// Maximum size of a datagram, sent or received. On nearly all networks it fits in one packet. So one lost
+/// packet loses one heartbeat, and no sender can make routers reassemble packets.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_400;
 
 /// Encryption and authentication of the datagrams of a topology.

@@ -1,4 +1,5 @@
-//! Gossip protocol without I/O. Inputs are datagrams and the time. Outputs are datagrams and changes of nodes.
+//! Gossip protocol without I/O. Inputs are datagrams and the time. Outputs are datagrams and changes of
+//! nodes.
 //!
 //! ```text
 //! datagram  -> protection -> message -> peers -> changes     received
@@ -45,7 +46,8 @@ use crate::{
 const OTHER_CLUSTERS_MAX: usize = 32;
 /// Name of a BEAM node without distribution. libcluster sends it, but no node can connect to it.
 const NAMELESS: &str = "nonode@nohost";
-/// Maximum delay of the answer to a new node. The delay is random, so that the answers do not arrive at the same time.
+/// Maximum delay of the answer to a new node. The delay is random, so that the answers do not arrive at the
+/// same time.
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of pages of the member list that are sent per second.
 const PAGES_PER_SECOND_MAX: u32 = 500;
@@ -54,8 +56,8 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Gossip of the local node.
 ///
-/// After each call of another method, [`Protocol::poll_transmit`] may have datagrams, and [`Protocol::poll_timeout`]
-/// may have changed.
+/// After each call of another method, [`Protocol::poll_transmit`] may have datagrams, and
+/// [`Protocol::poll_timeout`] may have changed.
 #[derive(Debug)]
 pub struct Protocol {
     local: LocalNode,
@@ -111,8 +113,9 @@ impl Protocol {
         }
     }
 
-    /// Replaces the local node. If it has no name, or is not part of the cluster, nothing is sent. A node that stops
-    /// being part of the cluster sends no leave message, because it may return with the same incarnation.
+    /// Replaces the local node. If it has no name, or is not part of the cluster, nothing is sent. A node
+    /// that stops being part of the cluster sends no leave message, because it may return with the same
+    /// incarnation.
     ///
     /// # Errors
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
@@ -247,7 +250,8 @@ impl Protocol {
         }
     }
 
-    /// Adds the address of a daemon to the destinations, if it or the local node uses unicast. Returns whether it is new.
+    /// Adds the address of a daemon to the destinations, if it or the local node uses unicast. Returns
+    /// whether it is new.
     fn learn(&mut self, host: Ipv4Addr, port: Option<NonZeroU16>, now: Instant) -> bool {
         let port = port.or_else(|| self.has_seeds.then_some(self.port));
         port.filter(|_| self.peers.is_allowed_address(host))
@@ -257,7 +261,8 @@ impl Protocol {
     /// Answers a new node, and requests the member list if the sender knows more members.
     fn handle_heartbeat(&mut self, now: Instant, heartbeat: &Heartbeat, is_new: bool) {
         let Some(local) = self.record.as_ref().map(Node::name) else { return };
-        // A daemon that has restarted next to its node knows only itself. With unicast, only its seeds receive that.
+        // A daemon that has restarted next to its node knows only itself. With unicast, only its seeds
+        // receive that.
         let is_alone = heartbeat.members == 1;
         let has_only_seeds = heartbeat.port.is_some() && heartbeat.members < self.peers.members();
         let is_chosen = || self.peers.is_answered_by(local, heartbeat.node.name());
@@ -276,7 +281,8 @@ impl Protocol {
     /// Whether the local node knows clearly fewer members than another one.
     fn knows_fewer(&self, members: u32) -> bool {
         let own = self.peers.members();
-        // Nodes that are missing send their own heartbeats soon, unless they do not know the address of this node.
+        // Nodes that are missing send their own heartbeats soon, unless they do not know the address of this
+        // node.
         let is_exact = self.has_seeds || self.fetched_at.is_none() && self.local.monitored;
         members > own.saturating_add(if is_exact { 0 } else { own / 10 })
     }
@@ -350,8 +356,8 @@ impl Protocol {
         contents.iter().filter_map(|content| self.seal(now, content)).collect()
     }
 
-    /// Returns the leave message of the local node, if it is part of the cluster. It is sent several times, because
-    /// datagrams can be lost.
+    /// Returns the leave message of the local node, if it is part of the cluster. It is sent several times,
+    /// because datagrams can be lost.
     pub fn leave_message(&mut self, now: Now) -> Option<Vec<u8>> {
         self.record.is_some().then(|| self.seal(now, &Content::Leave))?
     }

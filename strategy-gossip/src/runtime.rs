@@ -1,7 +1,7 @@
 //! Runs a topology. Only this module uses the clock, sockets and tasks.
 //!
-//! One task handles all events. Only names are resolved in other tasks. During a flood, the task receives one batch of
-//! datagrams at a time. Between batches, it handles deadlines and the request to stop.
+//! One task handles all events. Only names are resolved in other tasks. During a flood, the task receives one
+//! batch of datagrams at a time. Between batches, it handles deadlines and the request to stop.
 
 pub(crate) mod diagnosis;
 mod resolver;
@@ -21,7 +21,8 @@ use crate::config::{Config, StrategyKind};
 /// Runs until the topology stops.
 pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Result<()> {
     let mut stopping = pin!(ctx.stopping());
-    // No heartbeat has arrived yet. Nodes that were members before a restart have one time-out to send a heartbeat.
+    // No heartbeat has arrived yet. Nodes that were members before a restart have one time-out to send a
+    // heartbeat.
     ctx.report(View::partial([]).with_ttl(config.heartbeat_timeout.get()))?;
     let mut resolver = Resolver::new(&config.unicast, config.port);
     let mut session = Session::new(config, kind, ctx.clone(), now());

@@ -1,8 +1,8 @@
-//! Tests of the strategies with real sockets on the loopback interface. They run through the same interface as in the
-//! daemon.
+//! Tests of the strategies with real sockets on the loopback interface. They run through the same interface
+//! as in the daemon.
 //!
-//! Heartbeats are sent once per minute, so no test can pass only because of the next heartbeat. Each test has its own
-//! port and group.
+//! Heartbeats are sent once per minute, so no test can pass only because of the next heartbeat. Each test has
+//! its own port and group.
 #![expect(clippy::unwrap_used, reason = "test helpers, which the setting for tests does not reach")]
 
 use std::{
@@ -56,7 +56,8 @@ impl Net {
         net
     }
 
-    /// Sends heartbeats often, so that they reach a node that opens its socket later and sends nothing itself.
+    /// Sends heartbeats often, so that they reach a node that opens its socket later and sends nothing
+    /// itself.
     fn frequent(&self) -> Self {
         self.with("heartbeat_interval", json!("100ms"))
     }
@@ -349,7 +350,8 @@ fn nodes_find_each_other_during_a_flood_of_junk() {
             socket.set_multicast_if_v4(&Ipv4Addr::LOCALHOST).unwrap();
             let socket = UdpSocket::from(socket);
             while !is_over.load(Ordering::Relaxed) {
-                // Send more than the receive buffer can hold. The pause lets the receiver run on a busy machine.
+                // Send more than the receive buffer can hold. The pause lets the receiver run on a busy
+                // machine.
                 for _datagram in 0..2_000 {
                     socket.send_to(b"heartbeat::\x83\x74junk", (net.group, net.port)).unwrap_or_default();
                 }
@@ -460,7 +462,8 @@ fn recorded_heartbeats_of_libcluster_are_accepted() {
     counts(&host, "datagrams_not_allowed", 1);
 }
 
-/// A datagram of libcluster's `AuthenticatedGossip` is accepted once. Recorded datagrams are counted and ignored.
+/// A datagram of libcluster's `AuthenticatedGossip` is accepted once. Recorded datagrams are counted and
+/// ignored.
 #[test]
 fn authenticated_heartbeats_are_accepted_once() {
     let net = Net::new(17).with("secret", json!(["new secret", "secret"]));

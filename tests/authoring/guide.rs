@@ -1,5 +1,5 @@
-//! Checks the length of the example in `docs/plugins/writing-a-strategy.md`. The tests in `guide::` run its commands, and the
-//! documentation tests of `cluster-sdk` run its Rust code.
+//! Checks the length of the example in `docs/plugins/writing-a-strategy.md`. The tests in `guide::` run its
+//! commands, and the documentation tests of `cluster-sdk` run its Rust code.
 
 use std::{fs, path::Path};
 

@@ -181,7 +181,8 @@ fn builds_with_a_checkout_below_any_path() {
     run(&directory.path().join("strategy-rows"), "cargo", &["build"]);
 }
 
-/// New crates contain the code that Cargo compiles and tests with this workspace, as examples of `cluster-host`.
+/// New crates contain the code that Cargo compiles and tests with this workspace, as examples of
+/// `cluster-host`.
 #[test]
 fn new_crates_contain_the_tested_templates() {
     let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("templates");
@@ -224,7 +225,8 @@ fn the_sdk_is_a_path_only_inside_a_checkout() {
     assert!(inside.contains_key("workspace"));
 }
 
-/// The workspace builds and tests the code of these crates, so that their dependencies are compiled only once.
+/// The workspace builds and tests the code of these crates, so that their dependencies are compiled only
+/// once.
 #[test]
 fn examples_have_the_dependencies_with_which_they_are_tested() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

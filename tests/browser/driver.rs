@@ -1,6 +1,7 @@
 //! A headless Chromium, controlled through the `WebDriver` protocol by Debian's `chromedriver`.
 //!
-//! Start it in a network namespace with only loopback: Chromium contacts servers of Google whatever its options are.
+//! Start it in a network namespace with only loopback: Chromium contacts servers of Google whatever its
+//! options are.
 
 use std::fs;
 
@@ -181,8 +182,8 @@ impl Browser {
         fs::write(std::path::Path::new(&directory).join(format!("{name}.png")), image).unwrap();
     }
 
-    /// Returns the errors that the browser has logged since the last call: script errors and violations of the content
-    /// security policy. Failed requests are left out.
+    /// Returns the errors that the browser has logged since the last call: script errors and violations of
+    /// the content security policy. Failed requests are left out.
     #[track_caller]
     pub(crate) fn errors(&self) -> Vec<String> {
         let log = self.command("se/log", &json!({ "type": "browser" }));

@@ -12,8 +12,8 @@ use crate::{
 };
 
 const MEMBERS: usize = 1_000;
-/// Number of members that change in each new version of the node list. With ten versions a second, this makes 100
-/// events a second.
+/// Number of members that change in each new version of the node list. With ten versions a second, this makes
+/// 100 events a second.
 const CHANGES: usize = 10;
 const LIST_INTERVAL: Duration = Duration::from_millis(100);
 const VERSIONS: usize = 60;
@@ -30,8 +30,8 @@ fn nodes(from: usize, to: usize, changes: usize) -> Value {
     (from..to).map(node).collect::<Vec<_>>().into()
 }
 
-/// With 1,000 members and 100 events a second, the page shows the current state, and its number of elements does not
-/// grow. The speed is printed, but not checked.
+/// With 1,000 members and 100 events a second, the page shows the current state, and its number of elements
+/// does not grow. The speed is printed, but not checked.
 #[test]
 #[ignore = "make test-all"]
 fn a_thousand_members() {

@@ -11,8 +11,8 @@ use crate::{host::Plugins, lab};
 
 const VISITS: usize = 9;
 
-/// Prints the time until the first paint of the page, and that of an almost empty page in the same browser. The times
-/// are not checked, because they depend on the machine.
+/// Prints the time until the first paint of the page, and that of an almost empty page in the same browser.
+/// The times are not checked, because they depend on the machine.
 #[test]
 #[ignore = "make test-all"]
 fn measures_the_time_until_the_first_paint() {

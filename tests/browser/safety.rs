@@ -53,8 +53,8 @@ fn members() -> Value {
     ])
 }
 
-/// HTML in names, attributes and reasons is shown as text and never executed. In both themes, all text has enough
-/// contrast. All interactive elements have a label.
+/// HTML in names, attributes and reasons is shown as text and never executed. In both themes, all text has
+/// enough contrast. All interactive elements have a label.
 #[test]
 #[ignore = "make test-all"]
 fn shows_html_of_other_nodes_as_text() {

@@ -15,8 +15,8 @@ use crate::{host::Plugins, lab};
 const TOKEN: &str = "a right one";
 const UNAUTHORIZED: &str = r#"{"title":"Unauthorized","status":401,"detail":"the request has no token"}"#;
 
-/// Handles one request. Without the token, requests to the API receive status 401; all others are forwarded to the
-/// daemon.
+/// Handles one request. Without the token, requests to the API receive status 401; all others are forwarded
+/// to the daemon.
 fn forward(mut browser: TcpStream, port: u16) -> io::Result<()> {
     let mut head = String::new();
     let mut request = BufReader::new(browser.try_clone()?);

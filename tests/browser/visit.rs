@@ -126,7 +126,8 @@ fn filter(browser: &Browser) {
     browser.wait("document.querySelectorAll('.tile').length === 3");
 }
 
-/// Arrow keys select a member, Enter opens its details, and Escape closes them. Open details follow the selection.
+/// Arrow keys select a member, Enter opens its details, and Escape closes them. Open details follow the
+/// selection.
 fn keyboard(browser: &Browser) {
     let focused = || browser.value("document.activeElement.dataset.name");
     browser.run("document.getElementById('filter').focus()");

@@ -1,5 +1,5 @@
-//! Problems with the running daemon: it is stopped, has an older configuration or another node, or cannot connect a
-//! node.
+//! Problems with the running daemon: it is stopped, has an older configuration or another node, or cannot
+//! connect a node.
 
 use std::fs;
 

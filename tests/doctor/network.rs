@@ -157,8 +157,8 @@ fn reports_two_nodes_with_the_same_name() {
     "#]]);
 }
 
-/// Sends heartbeats of a node `c` whose clock is an hour ahead, until this value is dropped. The clock shows in its
-/// start time.
+/// Sends heartbeats of a node `c` whose clock is an hour ahead, until this value is dropped. The clock shows
+/// in its start time.
 struct FutureNode(Arc<AtomicBool>, Option<JoinHandle<()>>);
 
 impl FutureNode {
@@ -202,8 +202,8 @@ fn reports_a_node_whose_clock_is_ahead() {
     "#]]);
 }
 
-/// The host in the node name belongs to another machine, or it is a loopback address although other nodes are on other
-/// machines.
+/// The host in the node name belongs to another machine, or it is a loopback address although other nodes are
+/// on other machines.
 #[test]
 fn reports_a_node_name_that_other_machines_cannot_reach() {
     let lan = Lan::new();

@@ -248,7 +248,8 @@ impl Output {
         self.changed.notify_all();
     }
 
-    /// Calls `find` after each new line, until it returns a value. Fails if the node ends, or after the deadline.
+    /// Calls `find` after each new line, until it returns a value. Fails if the node ends, or after the
+    /// deadline.
     fn wait<T>(&self, mut find: impl FnMut(&mut Messages) -> Option<T>) -> Result<T, &'static str> {
         let deadline = now() + DEADLINE;
         let mut messages = self.lock();

@@ -70,8 +70,8 @@ impl Example {
         Host::start(Launch { config, plugins, env: self.variables(node), ..Launch::default() })
     }
 
-    /// Checks that all nodes are up, that each instance greets each other one, and that none loses a node when the
-    /// daemons stop.
+    /// Checks that all nodes are up, that each instance greets each other one, and that none loses a node
+    /// when the daemons stop.
     #[track_caller]
     fn check(&self, nodes: &[&str], instances: &[Process]) {
         let hosts: Vec<Host> = nodes.iter().map(|node| self.host(node)).collect();

@@ -14,8 +14,9 @@ fn a_restart_of_epmd_disconnects_no_node() {
         pair.host.wait("the failure", |view| view.events_of("connect_failed", C).count() >= 1);
     }
     site.epmd.restart();
-    // Nodes register again after two seconds. A new node that starts earlier would learn of a node that it cannot
-    // reach yet. OTP takes that for a partition (prevent_overlapping_partitions), with or without `cluster-host`.
+    // Nodes register again after two seconds. A new node that starts earlier would learn of a node that it
+    // cannot reach yet. OTP takes that for a partition (prevent_overlapping_partitions), with or without
+    // `cluster-host`.
     site.epmd.wait_names("both nodes to register again", |names| {
         ["a", "b"].iter().all(|name| names.contains(*name))
     });
@@ -31,7 +32,8 @@ fn wait_formed_two(pairs: &[super::Pair; 2]) {
     }
 }
 
-/// Two daemons connect their nodes to each other at the same time, again and again. Each time, one connection remains.
+/// Two daemons connect their nodes to each other at the same time, again and again. Each time, one connection
+/// remains.
 #[test]
 #[ignore = "needs erlang"]
 fn simultaneous_connections_result_in_one() {
@@ -47,8 +49,8 @@ fn simultaneous_connections_result_in_one() {
     wait_formed(&pairs);
 }
 
-/// After the net tick time, a frozen node is `down` for its own daemon and for the others. It is up again when it
-/// continues.
+/// After the net tick time, a frozen node is `down` for its own daemon and for the others. It is up again
+/// when it continues.
 #[test]
 #[ignore = "needs erlang"]
 fn a_frozen_node_is_down_until_it_continues() {

@@ -48,8 +48,8 @@ impl Cluster {
     }
 }
 
-/// Three nodes with different addresses are connected when the Service has their pods. A pod that terminates stays
-/// connected. A pod that the Service no longer has is disconnected, and the others stay connected.
+/// Three nodes with different addresses are connected when the Service has their pods. A pod that terminates
+/// stays connected. A pod that the Service no longer has is disconnected, and the others stay connected.
 #[test]
 #[ignore = "needs erlang"]
 fn connects_the_pods_of_a_service() {
@@ -70,8 +70,8 @@ fn connects_the_pods_of_a_service() {
     cluster.publish(&[A, B, C], &[]);
     wait_formed(&pairs);
     check_no_nodedown(pairs.iter().map(|pair| &pair.beam));
-    // OTP's `global` exchanges names after each connection. Until it has finished, its messages connect the nodes
-    // again.
+    // OTP's `global` exchanges names after each connection. Until it has finished, its messages connect the
+    // nodes again.
     for pair in &pairs {
         assert_eq!(pair.beam.eval("global:sync()."), "ok");
     }

@@ -39,7 +39,8 @@ fn a_daemon_can_disconnect_its_node_when_it_stops() {
     let site = Site::new();
     let [a, b, c] = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
     assert!(c.host.terminate().success(), "{}", c.host.log());
-    // The other daemons connect it again while their strategy reports it, so check the events instead of the state.
+    // The other daemons connect it again while their strategy reports it, so check the events instead of the
+    // state.
     c.beam.wait_until("the loss of both connections", || c.beam.nodedowns().len() >= 2);
     for (pair, other) in [(&a, B), (&b, A)] {
         pair.host.wait("c down", |view| view.events_of("node_down", C).count() >= 1);
@@ -61,8 +62,8 @@ fn a_killed_daemon_never_disconnects_its_node() {
     check_no_nodedown([&a.beam, &b.beam, &c.beam]);
 }
 
-/// When a reload restarts the connector, the node stays up with all connections. `on_stop` has no effect, because the
-/// daemon continues.
+/// When a reload restarts the connector, the node stays up with all connections. `on_stop` has no effect,
+/// because the daemon continues.
 #[test]
 #[ignore = "needs erlang"]
 fn a_reload_of_the_connector_disconnects_no_node() {
@@ -108,8 +109,9 @@ fn unregister(site: &Site, beam: &Beam) {
     site.epmd.wait_names("the name to disappear", |names| !names.contains(name));
 }
 
-/// A running node that the strategy no longer reports leaves the member list, but stays connected. With the defaults
-/// of OTP, to disconnect it would disconnect other nodes too. The topology lists the connection as unmanaged.
+/// A running node that the strategy no longer reports leaves the member list, but stays connected. With the
+/// defaults of OTP, to disconnect it would disconnect other nodes too. The topology lists the connection as
+/// unmanaged.
 #[test]
 #[ignore = "needs erlang"]
 fn a_running_node_stays_connected_with_otp_defaults() {

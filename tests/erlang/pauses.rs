@@ -1,6 +1,7 @@
 //! A node is paused until the other nodes time it out, and continues.
 //!
-//! If it is connected again immediately, `global` of OTP 25.2.3 and 29.0.1 disconnects the healthy nodes from each other.
+//! If it is connected again immediately, `global` of OTP 25.2.3 and 29.0.1 disconnects the healthy nodes from
+//! each other.
 
 use super::{A, B, C, Pair, Site, by_epmd, tls::Certificates, wait_connected, wait_formed, wait_refused};
 

@@ -57,8 +57,8 @@ fn reasons_are_true_with_ipv6() {
     wait_refused(&host, node, &["rejected the cookie"]);
 }
 
-/// The reason shows whether the node is not registered or epmd does not run, with the address of epmd. The Erlang node
-/// does not receive the names, because it would store them.
+/// The reason shows whether the node is not registered or epmd does not run, with the address of epmd. The
+/// Erlang node does not receive the names, because it would store them.
 #[test]
 #[ignore = "needs erlang"]
 fn distinguishes_a_missing_node_from_a_missing_epmd() {
@@ -123,7 +123,8 @@ fn reports_a_discovered_node_with_a_short_name() {
     a.host.wait("the local node to be up", |view| view.state(A) == Some("up"));
 }
 
-/// Until the local node starts, no node is up. A single event has the reason, and suggests `connect = "none"`.
+/// Until the local node starts, no node is up. A single event has the reason, and suggests
+/// `connect = "none"`.
 #[test]
 #[ignore = "needs erlang"]
 fn waits_for_the_local_node() {
@@ -168,8 +169,8 @@ fn standalone_waits_for_its_name() {
     host.wait("the local node to be up", |view| view.state(A) == Some("up"));
 }
 
-/// `mix release` writes the cookie with mode 0644. The topology runs anyway. The log and `doctor` have a warning,
-/// which disappears when the mode is changed.
+/// `mix release` writes the cookie with mode 0644. The topology runs anyway. The log and `doctor` have a
+/// warning, which disappears when the mode is changed.
 #[test]
 #[ignore = "needs erlang"]
 fn readable_cookie_is_only_a_warning() {

@@ -47,7 +47,8 @@ fn replace_all(nodes: usize) {
     }
 }
 
-/// Waits until all nodes are connected, and each daemon reports them as up. It may have other members that are down.
+/// Waits until all nodes are connected, and each daemon reports them as up. It may have other members that
+/// are down.
 #[track_caller]
 fn wait_all(pairs: &[Pair]) {
     let nodes: BTreeSet<&str> = pairs.iter().map(|pair| pair.beam.node()).collect();
@@ -70,8 +71,8 @@ fn check_lost_only(beam: &Beam, stopped: &BTreeSet<String>) {
     }
 }
 
-/// Daemons restart one by one while their nodes send messages to each other. No node loses another one, and no message
-/// is lost.
+/// Daemons restart one by one while their nodes send messages to each other. No node loses another one, and
+/// no message is lost.
 #[test]
 #[ignore = "needs erlang"]
 fn restarting_all_daemons_loses_no_message() {

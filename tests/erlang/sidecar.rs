@@ -162,8 +162,8 @@ fn a_node_restarts_without_its_daemon() {
     c.beam.wait_nodes([A, B]);
 }
 
-/// A node with the name and the cookie of a crashed node is not connected, because it sends no heartbeats to this
-/// cluster. libcluster 3.5.0 does not connect it either.
+/// A node with the name and the cookie of a crashed node is not connected, because it sends no heartbeats to
+/// this cluster. libcluster 3.5.0 does not connect it either.
 #[test]
 #[ignore = "needs erlang"]
 fn a_foreign_node_with_the_name_of_a_crashed_node_is_not_connected() {
@@ -215,7 +215,8 @@ fn a_lost_connection_is_made_again() {
     check_no_nodedown([&c.beam]);
 }
 
-/// With the default settings of OTP, one lost connection disconnects all three nodes. The daemons connect them again.
+/// With the default settings of OTP, one lost connection disconnects all three nodes. The daemons connect
+/// them again.
 #[test]
 #[ignore = "needs erlang"]
 fn a_cluster_that_otp_disconnects_is_connected_again() {

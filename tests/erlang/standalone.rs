@@ -97,7 +97,8 @@ fn unregisters_when_it_stops() {
     check_no_nodedown(&beams);
 }
 
-/// A node that no strategy reports can connect to the daemon, but is not a member. The topology lists it as unmanaged.
+/// A node that no strategy reports can connect to the daemon, but is not a member. The topology lists it as
+/// unmanaged.
 #[test]
 #[ignore = "needs erlang"]
 fn lists_unmanaged_connections() {
@@ -114,8 +115,8 @@ fn lists_unmanaged_connections() {
     wait_hidden(&beams[1], &[M]);
 }
 
-/// The daemon and a node connect to each other at about the same time, again and again. Each time, one connection
-/// remains.
+/// The daemon and a node connect to each other at about the same time, again and again. Each time, one
+/// connection remains.
 #[test]
 #[ignore = "needs erlang"]
 fn simultaneous_connections_with_a_node_result_in_one() {

@@ -1,6 +1,7 @@
-%% Lets a test control the node that this module runs in. Each line of standard input is an expression that ends with a
-%% full stop. The node prints its value as `= VALUE`, or an error as `! ERROR`. In between, it prints the nodes that are
-%% connected and disconnected: `+ TYPE NODE` and `- TYPE NODE REASON`. All other lines are the log of the node.
+%% Lets a test control the node that this module runs in. Each line of standard input is an expression that
+%% ends with a full stop. The node prints its value as `= VALUE`, or an error as `! ERROR`. In between, it
+%% prints the nodes that are connected and disconnected: `+ TYPE NODE` and `- TYPE NODE REASON`. All other
+%% lines are the log of the node.
 %%
 %% The node ends when its standard input is closed.
 -module(steered).
@@ -23,7 +24,8 @@ report_nodes() ->
     end,
     report_nodes().
 
-%% Reads standard input through a port, because the node runs with -noinput: if OTP reads a line, it delays all output.
+%% Reads standard input through a port, because the node runs with -noinput: if OTP reads a line, it delays
+%% all output.
 read_commands() ->
     Input = open_port({fd, 0, 0}, [in, eof, binary, {line, 100000}]),
     read_commands(Input).
@@ -44,8 +46,8 @@ evaluate(Line) ->
         Class:Reason -> print("! ~0tp", [{Class, Reason}])
     end.
 
-%% Connects to the senders of heartbeats and prints log lines, like Cluster.Strategy.Gossip of libcluster. It sends no
-%% heartbeats, so all connections are made by this node.
+%% Connects to the senders of heartbeats and prints log lines, like Cluster.Strategy.Gossip of libcluster. It
+%% sends no heartbeats, so all connections are made by this node.
 gossip(Port, Group) ->
     Caller = self(),
     spawn(fun() ->
@@ -102,8 +104,8 @@ traffic() ->
     end),
     receive registered -> ok end.
 
-%% Waits for this number of additional messages from each connected node. Returns the number of these nodes, and the
-%% number of lost messages so far.
+%% Waits for this number of additional messages from each connected node. Returns the number of these nodes,
+%% and the number of lost messages so far.
 await_messages(More) -> await_messages(More, element(1, received())).
 
 await_messages(More, Before) ->

@@ -16,7 +16,8 @@ impl Certificates {
         need("openssl", "openssl");
         let directory = private_directory();
         let at = directory.path();
-        // OTP 25 compares the host of a node with the DNS names of the certificate, even if it is an IP address.
+        // OTP 25 compares the host of a node with the DNS names of the certificate, even if it is an IP
+        // address.
         fs::write(at.join("names"), "subjectAltName=IP:127.0.0.1,DNS:127.0.0.1,IP:127.0.0.2,DNS:127.0.0.2\n")
             .unwrap();
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs rustc with the coverage options of cargo-fuzz. Cargo calls this wrapper only for crates of this repository.
+# Runs rustc with the coverage options of cargo-fuzz. Cargo calls this wrapper only for crates of this
+# repository.
 set -euo pipefail
 
 # A build script is not linked with libFuzzer.

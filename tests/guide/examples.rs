@@ -1,4 +1,5 @@
-//! Runs the examples of the libraries, and compares their output. `cargo test` builds them; no test runs Cargo.
+//! Runs the examples of the libraries, and compares their output. `cargo test` builds them; no test runs
+//! Cargo.
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 

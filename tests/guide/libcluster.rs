@@ -1,5 +1,5 @@
-//! `docs/guides/from-libcluster.md` has every option of every strategy of libcluster, and `cluster-host` has the options that the page
-//! lists.
+//! `docs/guides/from-libcluster.md` has every option of every strategy of libcluster, and `cluster-host` has
+//! the options that the page lists.
 
 use std::{collections::BTreeSet, fs};
 

@@ -1,6 +1,7 @@
 # Prepares the commands of README.md: make, and two machines with an Elixir release in /opt/shop.
 
-# Each page starts after `make install`, and `make test` runs the demo. So only the existence of the target is checked.
+# Each page starts after `make install`, and `make test` runs the demo. So only the existence of the target is
+# checked.
 make() { command make --directory "$GUIDE_SOURCE" --dry-run "$@" > /dev/null; }
 
 # This machine is 10.0.0.1, and the other one is 10.0.0.2.

@@ -20,7 +20,8 @@ const LINES_SHOWN_MAX: usize = 80;
 /// Lines that complete a partial configuration.
 const NODE: &str = "[node]\nname = \"shop@127.0.0.1\"\n";
 const TOPOLOGY: &str = "[topologies.shop]\nstrategy = \"epmd\"\nconfig = { hosts = [\"b@127.0.0.1\"] }\n";
-/// Start of each script. An empty /run hides the files of the machine, such as the default socket of the daemon.
+/// Start of each script. An empty /run hides the files of the machine, such as the default socket of the
+/// daemon.
 const PRELUDE: &str = "set -euo pipefail
 umask 002
 exec 2>&1
@@ -29,7 +30,8 @@ PATH=~/.local/bin:$PATH:/usr/sbin:/sbin
 ip link set lo up
 mount -t tmpfs tmpfs /run
 ";
-/// Checks the service's unit with a drop-in. systemd requires that the program exists, and splits its path at spaces.
+/// Checks the service's unit with a drop-in. systemd requires that the program exists, and splits its path at
+/// spaces.
 const VERIFY: &str = "verify() {
     mkdir -p unit/cluster-host.service.d
     ln -s \"$(command -v cluster-host)\" unit/program
@@ -40,8 +42,8 @@ const VERIFY: &str = "verify() {
     rm -r unit
 }";
 
-/// Runs a page in an empty directory, as root of new namespaces. Only loopback is reachable, and all processes end with
-/// the page.
+/// Runs a page in an empty directory, as root of new namespaces. Only loopback is reachable, and all
+/// processes end with the page.
 pub(super) fn page(page: &Page, prefix: &Path) -> Result<(), String> {
     let directory = private_directory();
     let apart = private_directory();
@@ -140,7 +142,8 @@ fn namespaced(directory: &Path) -> Command {
         .env("CARGO_NET_OFFLINE", "true")
         .env("CARGO_TERM_COLOR", "never")
         .env("NO_COLOR", "1")
-        // Reuses the compiled dependencies of this workspace. The results are in the `target` of the new crate.
+        // Reuses the compiled dependencies of this workspace. The results are in the `target` of the new
+        // crate.
         .env("CARGO_BUILD_BUILD_DIR", host.ancestors().nth(2).unwrap());
     for (name, value) in [
         ("POD_IP", "127.0.0.1"),
@@ -179,8 +182,8 @@ fn outputs(page: &Page, out: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the shown lines were printed in this order, possibly with other lines between them. Returns the first
-/// missing line as the error.
+/// Checks that the shown lines were printed in this order, possibly with other lines between them. Returns
+/// the first missing line as the error.
 fn is_shown<'a>(shown: &'a str, printed: &str) -> Result<(), &'a str> {
     let mut printed = printed.lines();
     for line in shown.lines().filter(|line| !line.trim().is_empty() && line.trim() != "…") {
@@ -191,7 +194,8 @@ fn is_shown<'a>(shown: &'a str, printed: &str) -> Result<(), &'a str> {
     Ok(())
 }
 
-/// Whether two lines have the same words, except for times and long numbers. `…` matches the rest of the line.
+/// Whether two lines have the same words, except for times and long numbers. `…` matches the rest of the
+/// line.
 fn is_alike(shown: &str, printed: &str) -> bool {
     let mut words = printed.split_whitespace();
     for word in shown.split_whitespace() {

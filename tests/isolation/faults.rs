@@ -29,8 +29,8 @@ const FAULTS: [(&str, &str); 17] = [
     ("cut", "failed: reason"),
 ];
 
-/// Returns a topology that reports a node, and has this fault 50 ms later. Only hangs have a short deadline, because
-/// the machine can be busy.
+/// Returns a topology that reports a node, and has this fault 50 ms later. Only hangs have a short deadline,
+/// because the machine can be busy.
 pub(super) fn broken(name: &str, how: &str, config: &str, opts: &str) -> String {
     let hang_after = if matches!(how, "spin" | "deadlock") { "2s" } else { "1m" };
     let nodes = format!("nodes = [\"{name}@10.1.0.1\"], after_ms = 50");
@@ -41,8 +41,8 @@ pub(super) fn broken(name: &str, how: &str, config: &str, opts: &str) -> String 
     )
 }
 
-/// A fault ends only the process of its plugin. The topology reports the reason and keeps its nodes, and other
-/// topologies are not affected. No process is left over, not even one that the plugin started.
+/// A fault ends only the process of its plugin. The topology reports the reason and keeps its nodes, and
+/// other topologies are not affected. No process is left over, not even one that the plugin started.
 #[test]
 fn a_fault_ends_only_its_own_process() {
     // Other tests on this machine may start the same program.

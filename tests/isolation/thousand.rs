@@ -33,8 +33,8 @@ const RESTARTS: u64 = 4;
 /// Maximum growth of the daemon's memory per fault, in KiB.
 const GROWTH_KIB_MAX: f64 = 4.0;
 
-/// A thousand faults of sixteen kinds leave no process, no descriptor and no memory behind. Each topology is restarted
-/// as often as its limit allows, and other topologies are not affected.
+/// A thousand faults of sixteen kinds leave no process, no descriptor and no memory behind. Each topology is
+/// restarted as often as its limit allows, and other topologies are not affected.
 #[test]
 #[ignore = "make soak"]
 fn a_thousand_faults_leave_nothing_behind() {

@@ -67,8 +67,8 @@ users:
     }
 }
 
-/// If the token file is missing or empty, the reason names it, and nothing is requested. The strategy continues as
-/// soon as there is a token.
+/// If the token file is missing or empty, the reason names it, and nothing is requested. The strategy
+/// continues as soon as there is a token.
 #[test]
 fn waits_for_a_token() {
     let site = Site::new();
@@ -114,7 +114,8 @@ fn uses_the_chosen_context_of_the_kubeconfig() {
     wait_health(&host, "degraded", &["kubeconfig", "none"]);
 }
 
-/// If the kubeconfig is invalid or missing, the reason names the file. The strategy continues as soon as it is valid.
+/// If the kubeconfig is invalid or missing, the reason names the file. The strategy continues as soon as it
+/// is valid.
 #[test]
 fn waits_for_a_valid_kubeconfig() {
     let site = Site::new();
@@ -151,7 +152,8 @@ fn refuses_a_kubeconfig_without_tls() {
     host.wait_up(&[A, B]);
 }
 
-/// The proxy receives the user and the password of its URL, but never the token, because TLS goes through the proxy.
+/// The proxy receives the user and the password of its URL, but never the token, because TLS goes through the
+/// proxy.
 #[test]
 fn connects_through_a_proxy() {
     let site = Site::new();

@@ -64,8 +64,8 @@ impl Listener {
     }
 }
 
-/// Three pods of a Service find and connect each other. A pod that terminates stays connected, but is not connected
-/// again. A removed pod leaves. A new pod has another address, so it is another member.
+/// Three pods of a Service find and connect each other. A pod that terminates stays connected, but is not
+/// connected again. A removed pod leaves. A new pod has another address, so it is another member.
 #[test]
 fn connects_the_pods_of_a_service() {
     let site = Site::new();
@@ -138,8 +138,8 @@ fn disconnects_a_removed_pod() {
     host.check_members_match_events();
 }
 
-/// The strategy sends one list and one watch request. All changes arrive through the watch, which is renewed at most
-/// once during this test.
+/// The strategy sends one list and one watch request. All changes arrive through the watch, which is renewed
+/// at most once during this test.
 #[test]
 fn needs_no_requests_after_list_and_watch() {
     let site = Site::new();
@@ -160,8 +160,8 @@ fn needs_no_requests_after_list_and_watch() {
     host.check_members_match_events();
 }
 
-/// A pod recognizes itself by its node name. If the name differs from the one that other pods derive, the pod does not
-/// connect to itself, and the topology shows a note.
+/// A pod recognizes itself by its node name. If the name differs from the one that other pods derive, the pod
+/// does not connect to itself, and the topology shows a note.
 #[test]
 fn a_pod_does_not_connect_to_itself() {
     let site = Site::new();

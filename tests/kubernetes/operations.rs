@@ -6,8 +6,8 @@ use test_apiserver::Scenario;
 
 use super::{A, Site, config};
 
-/// Terminated pods are removed as soon as they disappear from the Service, whatever their number and the option
-/// `prune`.
+/// Terminated pods are removed as soon as they disappear from the Service, whatever their number and the
+/// option `prune`.
 #[test]
 fn pods_that_terminated_are_removed() {
     for name in ["scale-10-to-3", "scale-10-to-0", "recreate-10"] {

@@ -4,8 +4,8 @@ use test_apiserver::Kind;
 
 use super::{A, B, C, Site, check_no_node_lost, pods, reasons, run, wait_health};
 
-/// While the API server does not respond, the topology is `degraded` and no node is lost. After its restart, missed
-/// changes arrive, whether the watch can continue or a new list is needed.
+/// While the API server does not respond, the topology is `degraded` and no node is lost. After its restart,
+/// missed changes arrive, whether the watch can continue or a new list is needed.
 #[test]
 fn nodes_stay_up_while_the_api_server_is_down() {
     let site = Site::new();
@@ -52,8 +52,8 @@ fn waits_for_an_api_server_that_starts_later() {
     wait_health(&host, "running", &[]);
 }
 
-/// When a watch ends or its connection breaks, the strategy starts a new one. No change is lost, and the topology
-/// stays `running`.
+/// When a watch ends or its connection breaks, the strategy starts a new one. No change is lost, and the
+/// topology stays `running`.
 #[test]
 fn renews_watches_that_end() {
     let site = Site::new();

@@ -24,8 +24,8 @@ subjects:
 - { kind: ServiceAccount, name: \"clusterer\", namespace: \"demo\" }
 ";
 
-/// Returns the YAML in the output of `cluster-host topologies`: from its first line to the next empty line, or to the
-/// end.
+/// Returns the YAML in the output of `cluster-host topologies`: from its first line to the next empty line,
+/// or to the end.
 #[track_caller]
 fn yaml(host: &Host) -> String {
     let text = run(host, "topologies");
@@ -41,9 +41,9 @@ fn check_yaml(text: &str, kinds: [&str; 2]) {
     assert!(documents.iter().map(|document| &document["kind"]).eq(&kinds), "{text}");
 }
 
-/// Without permission to list, `topologies`, the API and the log have the `Role` and `RoleBinding` to apply. The table
-/// of `topologies` and the events only have the message. No node is lost, and with the permission the topology is
-/// `running` again.
+/// Without permission to list, `topologies`, the API and the log have the `Role` and `RoleBinding` to apply.
+/// The table of `topologies` and the events only have the message. No node is lost, and with the permission
+/// the topology is `running` again.
 #[test]
 fn prints_the_role_if_listing_is_forbidden() {
     let site = Site::new();
@@ -129,7 +129,8 @@ fn polls_if_watching_is_forbidden() {
     check_no_node_lost(&host);
 }
 
-/// The Role of libcluster only has Endpoints. The strategy uses them, with a note that recommends the better Role.
+/// The Role of libcluster only has Endpoints. The strategy uses them, with a note that recommends the better
+/// Role.
 #[test]
 fn uses_endpoints_with_the_role_of_libcluster() {
     let site = Site::new();

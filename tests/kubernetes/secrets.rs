@@ -92,8 +92,8 @@ fn prints_no_secrets_of_the_service_account() {
     check_hidden(&host, &[TOKEN, SECOND, WRONG, PASSWORD]);
 }
 
-/// Checks that the log has the requests, which shows that its level is trace. The HTTP client only logs that a request
-/// passed its queue; its other log lines are disabled.
+/// Checks that the log has the requests, which shows that its level is trace. The HTTP client only logs that
+/// a request passed its queue; its other log lines are disabled.
 #[track_caller]
 fn check_requests_are_logged(host: &Host, site: &Site) {
     let log = host.log();

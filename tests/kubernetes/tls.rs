@@ -17,8 +17,8 @@ fn refuses_a_certificate_of_another_ca() {
     assert!(reasons(&host).contains(&reason), "{:?}", reasons(&host));
 }
 
-/// Without a valid `ca.crt`, nothing is requested, and the reason names the file. The strategy continues as soon as
-/// the file is valid.
+/// Without a valid `ca.crt`, nothing is requested, and the reason names the file. The strategy continues as
+/// soon as the file is valid.
 #[test]
 fn waits_for_a_valid_ca_file() {
     let site = Site::new();
@@ -46,8 +46,8 @@ fn uses_the_configured_ca_file() {
     wait_health(&host, "running", &[]);
 }
 
-/// `insecure_skip_tls_verify` allows any certificate, and also HTTP. Without this option, a URL with `http://` is an
-/// error.
+/// `insecure_skip_tls_verify` allows any certificate, and also HTTP. Without this option, a URL with
+/// `http://` is an error.
 #[test]
 fn skips_verification_only_if_configured() {
     let site = Site::new();
@@ -87,8 +87,8 @@ fn refuses_a_certificate_for_another_name() {
     assert!(!relay.heads().is_empty(), "the strategy must connect to the relay");
 }
 
-/// When the API server gets a certificate of a new CA and the kubelet replaces `ca.crt`, the next connection uses the
-/// new file. No node is lost in the meantime.
+/// When the API server gets a certificate of a new CA and the kubelet replaces `ca.crt`, the next connection
+/// uses the new file. No node is lost in the meantime.
 #[test]
 fn continues_with_a_replaced_ca_file() {
     let site = Site::new();

@@ -1,5 +1,5 @@
-//! Heartbeats with addresses that do not respond. In libcluster, each of them delays the heartbeats of the receiver by
-//! seconds.
+//! Heartbeats with addresses that do not respond. In libcluster, each of them delays the heartbeats of the
+//! receiver by seconds.
 
 use std::net::{TcpListener, UdpSocket};
 
@@ -21,8 +21,8 @@ fn dead_addresses_delay_no_other_node() {
         let first = lab.start(1, options, CONNECT);
         first.wait("the local node", |view| view.members.len() == 1);
 
-        // A third program announces forty nodes. For half of them, no machine has the address; for the others, packets
-        // are dropped.
+        // A third program announces forty nodes. For half of them, no machine has the address; for the
+        // others, packets are dropped.
         let dead: Vec<String> = (0..40)
             .map(|number| {
                 if number % 2 == 0 {

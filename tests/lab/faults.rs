@@ -1,5 +1,5 @@
-//! `make faults`: each test injects one fault into running daemons, checks the promises of the guide, and measures the
-//! effect. Intervals and time-outs have their default values.
+//! `make faults`: each test injects one fault into running daemons, checks the promises of the guide, and
+//! measures the effect. Intervals and time-outs have their default values.
 
 mod cluster;
 mod machine;
@@ -74,8 +74,8 @@ fn sustain(began: Instant, seconds: u64) {
     wait_until("the end of the fault", || now().duration_since(began).as_secs() >= seconds);
 }
 
-/// Waits until the last event of the topology has this health, and a reason that contains `part`. This needs no new
-/// connection to the API.
+/// Waits until the last event of the topology has this health, and a reason that contains `part`. This needs
+/// no new connection to the API.
 #[track_caller]
 fn wait_health_event(host: &Host, health: &str, part: &str) {
     host.wait(&format!("{health} with {part:?}"), |view| {

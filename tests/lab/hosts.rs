@@ -2,7 +2,8 @@
 
 use super::{Lab, run};
 
-/// Timing of the heartbeats. The time-outs are so long that no living node is reported as `down` on a busy machine.
+/// Timing of the heartbeats. The time-outs are so long that no living node is reported as `down` on a busy
+/// machine.
 struct Heartbeats {
     options: &'static str,
 }

@@ -2,7 +2,8 @@
 
 use super::{GOSSIP_PORT, Lab, run};
 
-/// All nodes find each other, and none is reported as `down` while each daemon sends this number of heartbeats.
+/// All nodes find each other, and none is reported as `down` while each daemon sends this number of
+/// heartbeats.
 fn check_with_loss(lab: &Lab, options: &str, heartbeats: u64) {
     for host in lab.all() {
         lab.filter(host, &format!("udp dport {GOSSIP_PORT} numgen random mod 100 < 20 counter drop"));

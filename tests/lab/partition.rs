@@ -2,8 +2,8 @@
 
 use super::{Lab, run};
 
-/// During the partition, each daemon reports only the nodes of the other half as `down`. After it, all nodes are up
-/// again with the same incarnations, because no node has restarted.
+/// During the partition, each daemon reports only the nodes of the other half as `down`. After it, all nodes
+/// are up again with the same incarnations, because no node has restarted.
 fn partition_and_heal(lab: &Lab, options: &str) {
     let all = lab.nodes(lab.all());
     let (left, right): (Vec<usize>, Vec<usize>) = lab.all().partition(|host| lab.is_left(*host));

@@ -1,4 +1,5 @@
-//! Metrics, alert rules and the dashboard, checked with `prometheus` and `promtool` (Debian package `prometheus`).
+//! Metrics, alert rules and the dashboard, checked with `prometheus` and `promtool` (Debian package
+//! `prometheus`).
 
 use std::{
     collections::BTreeSet,
@@ -103,8 +104,8 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts Prometheus with these `scrape_configs`. It scrapes each second, and evaluates our alert rules without
-    /// their delays.
+    /// Starts Prometheus with these `scrape_configs`. It scrapes each second, and evaluates our alert rules
+    /// without their delays.
     fn start(scrapes: &str) -> Self {
         let scratch = private_directory();
         let rules = fs::read_to_string(contrib("prometheus/cluster-host.rules.yml")).unwrap();
@@ -171,8 +172,8 @@ impl Prometheus {
     }
 }
 
-/// No alert fires while three daemons see the same members. When one is killed, `ClusterHostDown` fires, and each other
-/// daemon reports the member that is down.
+/// No alert fires while three daemons see the same members. When one is killed, `ClusterHostDown` fires, and
+/// each other daemon reports the member that is down.
 #[test]
 #[ignore = "make test-all"]
 fn an_alert_fires_when_a_daemon_is_killed() {
@@ -238,8 +239,8 @@ fn discovery(api: u16, probes: u16) -> String {
     block.replace(url, &format!("{actual}        refresh_interval: 1s\n"))
 }
 
-/// Prometheus reads its targets from one daemon, so it scrapes new members, and no members that left. When this daemon
-/// is killed, Prometheus keeps the last targets, and `ClusterHostDown` fires.
+/// Prometheus reads its targets from one daemon, so it scrapes new members, and no members that left. When
+/// this daemon is killed, Prometheus keeps the last targets, and `ClusterHostDown` fires.
 #[test]
 #[ignore = "make test-all"]
 fn scrapes_the_targets_that_a_daemon_lists() {

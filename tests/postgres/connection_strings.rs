@@ -1,6 +1,7 @@
 //! Connection strings, compared with `psql` of PostgreSQL 15 at the same server.
 //!
-//! In place of the table, the server has a view with one node, whose name describes the session that reads it.
+//! In place of the table, the server has a view with one node, whose name describes the session that reads
+//! it.
 
 use std::{
     fs::{self, Permissions},
@@ -29,7 +30,8 @@ const HBA: &str = "local all all trust
     hostnossl all clear all trust
     hostssl all holder all cert";
 
-/// Commands as in "Creating Certificates" of the manual of PostgreSQL 15. With OpenSSL 3.0, `x509 -req` writes version 1.
+/// Commands as in "Creating Certificates" of the manual of PostgreSQL 15. With OpenSSL 3.0, `x509 -req`
+/// writes version 1.
 const CERTIFICATES: &str = r#"set -e
     request() { openssl req -new -nodes -text -out $1.csr -keyout $1.key -subj "/CN=$2"; }
     sign() { openssl x509 -req -in $1.csr -text -days $2 -CA root.crt -CAkey root.key -CAcreateserial -out $1.crt; }
@@ -44,8 +46,8 @@ const CERTIFICATES: &str = r#"set -e
     openssl req -new -x509 -days 365 -nodes -text -out self.crt -keyout self.key -subj /CN=localhost
     chmod 600 *.key"#;
 
-/// Each line has the environment, the string, and the session or `fails`. A fourth column has the string for `psql`, if
-/// the string is not one of libpq.
+/// Each line has the environment, the string, and the session or `fails`. A fourth column has the string for
+/// `psql`, if the string is not one of libpq.
 const STRINGS: &str = r"
     | postgres://open@HOST/shop | open-shop-tls
     | postgresql://open@HOST/shop?sslmode=disable | open-shop-plain

@@ -1,5 +1,6 @@
-//! Measures the cost of the connector `erlang`, and compares it with that of its BEAM node in the same run. `make
-//! bench` builds the host and the plugin in release first; `erl` and `epmd` come with the package erlang-base.
+//! Measures the cost of the connector `erlang`, and compares it with that of its BEAM node in the same run.
+//! `make bench` builds the host and the plugin in release first; `erl` and `epmd` come with the package
+//! erlang-base.
 //!
 //! ```text
 //! member@ ◄──── distribution ────► x@ ◄──── attached ──── cluster-host ──── SSE ────► here
@@ -8,7 +9,8 @@
 //!
 //! The member dials `x@` itself each time it starts, so that no round waits for the host to dial again.
 //!
-//! To compare the formation of a cluster with libcluster, set `LIBCLUSTER_EBIN` to the directory of its compiled modules.
+//! To compare the formation of a cluster with libcluster, set `LIBCLUSTER_EBIN` to the directory of its
+//! compiled modules.
 
 use std::{
     error::Error,
@@ -26,7 +28,8 @@ use serde_json::Value;
 
 /// Number of clusters that each program forms.
 const FORMATIONS: usize = 11;
-/// Number of kills. They take two minutes, because a member is `up` only after 10 s if its last connection was short.
+/// Number of kills. They take two minutes, because a member is `up` only after 10 s if its last connection
+/// was short.
 const KILLS: usize = 25;
 /// How long nothing happens before memory is read,
 const SETTLE: Duration = Duration::from_secs(10);
@@ -100,7 +103,8 @@ fn formation(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Measures the time from `kill -9` of a member to its `node_down` event, and to the `nodedown` of the BEAM node.
+/// Measures the time from `kill -9` of a member to its `node_down` event, and to the `nodedown` of the BEAM
+/// node.
 fn kills(table: &mut Table, lab: &Lab, beam_output: &Lines) -> Result<(), Box<dyn Error>> {
     let _host = lab.host()?;
     let events = lab.events()?;
@@ -214,7 +218,8 @@ impl Lab {
         })
     }
 
-    /// Starts a node that evaluates an expression, and waits until it is registered. Returns the node and its output.
+    /// Starts a node that evaluates an expression, and waits until it is registered. Returns the node and its
+    /// output.
     fn beam(&self, name: &str, expression: &str) -> Result<(Process, Lines), Box<dyn Error>> {
         let mut child = Command::new("erl")
             .args(["-noshell", "-noinput", "-start_epmd", "false", "-setcookie", COOKIE, "-name", name])

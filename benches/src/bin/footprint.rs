@@ -1,8 +1,9 @@
-//! Measures the start time, the memory with 100 members, and the idle CPU time of a release build of `cluster-host`.
+//! Measures the start time, the memory with 100 members, and the idle CPU time of a release build of
+//! `cluster-host`.
 //!
-//! `make bench` builds `cluster-host` and the plugin `strategy-gossip` first. This program sends one heartbeat in the
-//! format of libcluster for each member. No client connects to the daemon during the measurement. Afterwards, one
-//! client checks the number of members.
+//! `make bench` builds `cluster-host` and the plugin `strategy-gossip` first. This program sends one
+//! heartbeat in the format of libcluster for each member. No client connects to the daemon during the
+//! measurement. Afterwards, one client checks the number of members.
 
 use std::{
     error::Error,
@@ -138,8 +139,8 @@ impl Setup {
         Ok((daemon, wall().saturating_sub(begin)))
     }
 
-    /// Sends a heartbeat of each member, in the format of libcluster on OTP 26. First waits until the strategy has its
-    /// socket, because the API is available earlier.
+    /// Sends a heartbeat of each member, in the format of libcluster on OTP 26. First waits until the
+    /// strategy has its socket, because the API is available earlier.
     fn send_heartbeats(&self) -> Result<(), Box<dyn Error>> {
         let begin = wall();
         let bound = format!(":{:04X} 00000000:0000 ", self.port);

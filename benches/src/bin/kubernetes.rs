@@ -1,7 +1,7 @@
 //! Measures the strategy `kubernetes`: delays, requests to the API server, and memory.
 //!
-//! The comparison is a watch and a list with the library `kube`, on the same server and in the same run. `make bench`
-//! first builds `cluster-host` and the plugin in release mode.
+//! The comparison is a watch and a list with the library `kube`, on the same server and in the same run.
+//! `make bench` first builds `cluster-host` and the plugin in release mode.
 //!
 //! ```text
 //!                         ┌── TLS ──► cluster-host ─────── SSE ────────► this program
@@ -9,7 +9,8 @@
 //!                         └── TLS ──► watcher of kube, on a thread ────► this program
 //! ```
 //!
-//! The API server is the one of the tests. It runs on a thread of this process, and delays both sides equally.
+//! The API server is the one of the tests. It runs on a thread of this process, and delays both sides
+//! equally.
 
 use std::{
     error::Error,
@@ -95,8 +96,8 @@ fn size(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Measures the time from a change at the server until a subscriber of `cluster-host` has the event. The comparison is
-/// the time until a plain watch has the changed object.
+/// Measures the time from a change at the server until a subscriber of `cluster-host` has the event. The
+/// comparison is the time until a plain watch has the changed object.
 fn changes(table: &mut Table, pods: usize) -> Result<()> {
     let lab = Lab::new(pods)?;
     let _host = lab.host(Topology::Kubernetes)?;
@@ -134,8 +135,8 @@ fn changes(table: &mut Table, pods: usize) -> Result<()> {
     Ok(())
 }
 
-/// Measures the time from the request for the list of pods until the strategy reports them. The comparison is the time
-/// in which `kube` connects and reads the same list.
+/// Measures the time from the request for the list of pods until the strategy reports them. The comparison is
+/// the time in which `kube` connects and reads the same list.
 fn first_list(table: &mut Table) -> Result<()> {
     let lab = Lab::new(MANY)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -294,7 +295,8 @@ impl Lab {
         Lines::events(&self.socket("api"))
     }
 
-    /// Starts a watch with `kube`, and waits for its first list. Each line is the version of a changed object.
+    /// Starts a watch with `kube`, and waits for its first list. Each line is the version of a changed
+    /// object.
     fn plain_watch(&self) -> Result<Lines> {
         let (sender, lines) = mpsc::channel();
         let config = self.kube();
@@ -340,8 +342,8 @@ impl Lab {
         Ok(nanoseconds_between(begin, end))
     }
 
-    /// Runs the strategy alone. Returns the time from the arrival of its request for the list until its first report,
-    /// in nanoseconds.
+    /// Runs the strategy alone. Returns the time from the arrival of its request for the list until its first
+    /// report, in nanoseconds.
     fn first_view(&self) -> Result<f64> {
         let config = json!({
             "kubernetes_node_basename": SERVICE,
@@ -407,7 +409,8 @@ fn is_event(kind: &str) -> impl Fn(&str) -> Option<String> {
     move |line| event(line).filter(|(found, _)| found == kind)?.1
 }
 
-/// Returns a function that is true for the last of `left` matching lines. Lines about the local node are not counted.
+/// Returns a function that is true for the last of `left` matching lines. Lines about the local node are not
+/// counted.
 fn count_down(mut left: usize, node_of: impl Fn(&str) -> Option<String>) -> impl FnMut(&str) -> bool {
     move |line| {
         left -= usize::from(node_of(line).is_some_and(|node| node != "app@127.0.0.1"));

@@ -1,4 +1,5 @@
-//! Measures what 100, 1,000 and 10,000 members cost one daemon, by strategy and connector, with default options.
+//! Measures what 100, 1,000 and 10,000 members cost one daemon, by strategy and connector, with default
+//! options.
 //!
 //! The comparison is the first case: a fixed list without connections.
 

@@ -1,10 +1,10 @@
 //! Measures how long an event takes to reach 1,000 HTTP clients.
 //!
-//! The comparison is one thread that writes the same bytes to 1,000 sockets of the same kind. Both send their events
-//! alternately, and one thread reads for all clients. So other load on the machine affects both.
+//! The comparison is one thread that writes the same bytes to 1,000 sockets of the same kind. Both send their
+//! events alternately, and one thread reads for all clients. So other load on the machine affects both.
 //!
-//! The measurement is repeated with 100 more clients that never read. The last part measures the list of 10,000
-//! members.
+//! The measurement is repeated with 100 more clients that never read. The last part measures the list of
+//! 10,000 members.
 
 use std::{
     error::Error,
@@ -141,7 +141,8 @@ fn fan_out(table: &mut Table, kind: Kind) -> Result<(), Box<dyn Error>> {
         ("one thread", thread),
         Some(3.0),
     );
-    // The ratios to the comparison are used, because the load of the machine can differ between the two measurements.
+    // The ratios to the comparison are used, because the load of the machine can differ between the two
+    // measurements.
     let factor = with / thread / ratio_without;
     table.check(
         &format!("   {factor:.3} times as long as without these clients (goal ≤ {DELAY_FACTOR})"),
@@ -335,7 +336,8 @@ impl Readers {
         Ok(Self { poll, clients, buffer: vec![0; 64 * 1024] })
     }
 
-    /// Sends one event. Returns the delay of each client in nanoseconds, and the bytes that the last client received.
+    /// Sends one event. Returns the delay of each client in nanoseconds, and the bytes that the last client
+    /// received.
     fn round(
         &mut self,
         send: impl FnOnce() -> Result<Duration, Box<dyn Error>>,

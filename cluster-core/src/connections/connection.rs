@@ -31,8 +31,8 @@ use crate::{
 /// Time after which a connection is stable. A connection that ends earlier has *flapped*, and the back-off
 /// grows.
 ///
-/// A proxy accepts connections for a dead node, and closes them when its own attempt times out, in Envoy
-/// by default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
+/// A proxy accepts connections for a dead node, and closes them when its own attempt times out, in Envoy by
+/// default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
 /// Connections that [persist](ConnectorSpec::connections_persist) are not damped: they follow a handshake.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Number of attempts that `explain` shows: enough to recognise a pattern, with little memory for each node.
@@ -313,7 +313,8 @@ impl Connection {
         context.change = Some(ConnectionChange::default());
     }
 
-    /// Handles a report that the connection has ended. An attempt in flight ignores it, and has its own outcome.
+    /// Handles a report that the connection has ended. An attempt in flight ignores it, and has its own
+    /// outcome.
     pub(super) fn handle_down(&mut self, reason: &Reason, context: &mut Context<'_>) {
         if !self.is_up() {
             return;
@@ -364,7 +365,8 @@ impl Connection {
             State::Disconnecting { .. } if !must_end && !is_ending => {
                 (self.state, self.failures) = (State::Up, 0);
             }
-            // A connection in an unknown state is ended only after the connector has confirmed that it exists.
+            // A connection in an unknown state is ended only after the connector has confirmed that it
+            // exists.
             _ => {}
         }
         if self.state == State::Up && self.timeout().is_some_and(|stable| stable <= now.instant) {
@@ -410,7 +412,8 @@ impl Connection {
         }
     }
 
-    /// Whether the connection was up before the daemon restarted, and the connector has not reported it since.
+    /// Whether the connection was up before the daemon restarted, and the connector has not reported it
+    /// since.
     pub(super) fn is_restored(&self) -> bool {
         matches!(self.state, State::Unknown { is_restored: true, .. })
     }
@@ -446,7 +449,8 @@ impl Connection {
         (self.shown_state(), self.since, self.reason.clone())
     }
 
-    /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have stopped.
+    /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have
+    /// stopped.
     pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
         let is_unknown = matches!(self.state, State::Unknown { .. });
         let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {

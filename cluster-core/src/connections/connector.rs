@@ -174,10 +174,11 @@ impl Connector {
         }
     }
 
-    /// Starts the operations that are due, up to the limit. `is_allowed` receives a node and the time at which
-    /// its attempt became due. If it returns false, the attempt waits for [`Connector::resume`].
+    /// Starts the operations that are due, up to the limit. `is_allowed` receives a node and the time at
+    /// which its attempt became due. If it returns false, the attempt waits for [`Connector::resume`].
     pub(crate) fn start_due(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
-        // The newest first attempt goes first, so that a new node does not wait behind a backlog of dead ones.
+        // The newest first attempt goes first, so that a new node does not wait behind a backlog of dead
+        // ones.
         while self.next_start().is_some_and(|due| due <= now.instant)
             && let Some(node) = self
                 .index
@@ -339,7 +340,8 @@ impl Connector {
         }
     }
 
-    /// Handles a request that returned no list. If the request succeeded, the connector cannot list connections.
+    /// Handles a request that returned no list. If the request succeeded, the connector cannot list
+    /// connections.
     fn handle_missing_list(&mut self, outcome: &Outcome, now: Now) {
         if *outcome == Outcome::Done {
             (self.spec.list_interval, self.lists.due) = (None, None);
@@ -364,7 +366,8 @@ impl Connector {
         }
     }
 
-    /// Passes an input to a connection, if it exists. All inputs take this way, which keeps the index current.
+    /// Passes an input to a connection, if it exists. All inputs take this way, which keeps the index
+    /// current.
     fn update<R>(
         &mut self,
         node: &NodeName,

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
 use crate::{backoff::Backoff, name::NodeName, node::Node, reason::Reason, status::Health};
 
-/// Number of connections of a connector from which on further unmanaged ones are ignored. It limits the memory
-/// that a faulty plugin can take.
+/// Number of connections of a connector from which on further unmanaged ones are ignored. It limits the
+/// memory that a faulty plugin can take.
 pub const CONNECTIONS_MAX: usize = 200_000;
 /// Time after the end of a connector in which its persistent connections have an unknown state. Afterwards,
 /// they count as lost. It covers several restarts of a plugin, so that a crash causes no `node_down`.
@@ -31,11 +31,12 @@ pub struct ConnectorSpec {
     pub name: Arc<str>,
     /// Whether it connects to addresses, so a node with another address is connected again.
     pub uses_addresses: bool,
-    /// Whether connections outlive the connector, as those of an Erlang node do. When it restarts, their state is unknown until it reports them.
-    /// Such a connection counts as up immediately, even after a short one.
+    /// Whether connections outlive the connector, as those of an Erlang node do. When it restarts, their
+    /// state is unknown until it reports them. Such a connection counts as up immediately, even after a short
+    /// one.
     pub connections_persist: bool,
-    /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big cluster
-    /// faster, and needs more sockets or processes at the same time.
+    /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
+    /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,
     /// Time after which an operation is cancelled and counts as failed. [`OUTCOME_GRACE`] is added.
     pub deadline: Duration,
@@ -76,8 +77,8 @@ pub enum ConnectorInput {
     Listed {
         /// As in [`ConnectorInput::Changed`].
         generation: u64,
-        /// The request that this list answers, if there was one. Connections that changed after the request may be
-        /// missing.
+        /// The request that this list answers, if there was one. Connections that changed after the request
+        /// may be missing.
         operation: Option<OperationId>,
         /// The nodes.
         nodes: BTreeSet<NodeName>,

@@ -1,5 +1,5 @@
-//! Reports of the strategies. Each topology has the nodes that its source confirms, and those that the source no longer
-//! confirms.
+//! Reports of the strategies. Each topology has the nodes that its source confirms, and those that the source
+//! no longer confirms.
 //!
 //! | a known node … | becomes | and is removed |
 //! |---|---|---|

@@ -1,4 +1,5 @@
-//! Reports of a strategy, compared with the known nodes. A report is checked completely before it changes anything.
+//! Reports of a strategy, compared with the known nodes. A report is checked completely before it changes
+//! anything.
 
 use std::sync::Arc;
 
@@ -117,7 +118,8 @@ impl Topology {
         Ok(accepted)
     }
 
-    /// Renews the nodes of a partial list. A complete list renews all nodes of its part through [`Answer::at`].
+    /// Renews the nodes of a partial list. A complete list renews all nodes of its part through
+    /// [`Answer::at`].
     fn renew(&mut self, nodes: &NodeList, now: Now) {
         for name in nodes.iter().filter_map(|record| str::from_utf8(record.name).ok()) {
             if let Some(known) = self.nodes.get_mut(name) {
@@ -256,8 +258,9 @@ impl Topology {
 
     /// Returns how many new nodes the topology can take.
     ///
-    /// Only confirmed nodes count for `members_max`, so that a rollout can replace all nodes at the same time. Together
-    /// with the missing ones, the limit is twice that number. Silent nodes are evicted when room is needed.
+    /// Only confirmed nodes count for `members_max`, so that a rollout can replace all nodes at the same
+    /// time. Together with the missing ones, the limit is twice that number. Silent nodes are evicted when
+    /// room is needed.
     fn room(&self) -> usize {
         let (max, all) = (self.spec.members_max, self.nodes.len());
         let confirmed = all.saturating_sub(self.unconfirmed.len());

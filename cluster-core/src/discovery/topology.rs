@@ -21,8 +21,8 @@ use crate::{
 
 /// Longest time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait for
-/// `dials_max` or for its connector. After a longer wait, the address may belong to another node.
+/// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait
+/// for `dials_max` or for its connector. After a longer wait, the address may belong to another node.
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Settings of a topology that concern the membership.
@@ -34,8 +34,8 @@ pub struct TopologySpec {
     pub connector: Option<ConnectorId>,
     /// When a member is removed that the strategy does not report any more.
     pub prune: PrunePolicy,
-    /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored. Beyond this number, the nodes that have
-    /// been silent longest are removed.
+    /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored.
+    /// Beyond this number, the nodes that have been silent longest are removed.
     pub members_max: usize,
 }
 
@@ -168,8 +168,9 @@ impl Topology {
 
     /// Whether this topology allows an attempt to connect a node that is due since `due`.
     ///
-    /// If reports expire, the nodes announce themselves. Then each attempt requires its own announcement, as in
-    /// libcluster. Otherwise, it could reach a node of another cluster that has received the name of a crashed node.
+    /// If reports expire, the nodes announce themselves. Then each attempt requires its own announcement, as
+    /// in libcluster. Otherwise, it could reach a node of another cluster that has received the name of a
+    /// crashed node.
     pub(crate) fn allows_attempt(&self, name: &NodeName, due: Instant, now: Instant) -> bool {
         let Some(node) = self.nodes.get(name) else { return false };
         if self.ttl.is_none() {
@@ -213,8 +214,8 @@ impl Topology {
         self.ttl = None;
     }
 
-    /// Handles a node that has left some parts of the source. Returns whether the node was removed, which requires that
-    /// no other part reports it, or can still report it.
+    /// Handles a node that has left some parts of the source. Returns whether the node was removed, which
+    /// requires that no other part reports it, or can still report it.
     pub(super) fn leave(&mut self, name: &NodeName, parts: Parts) -> bool {
         let other_parts = self.known_parts() & !parts;
         let Some(node) = self.nodes.get_mut(name) else { return false };
@@ -368,7 +369,8 @@ impl Topology {
         self.skip(now.saturating_duration_since(stopped_at), now);
     }
 
-    /// Skips time in which no report could arrive: silent nodes have their full time again, and removals are later.
+    /// Skips time in which no report could arrive: silent nodes have their full time again, and removals are
+    /// later.
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
         self.expiry_due = self.ttl.map(|ttl| later(now, ttl.min(EXPIRY_INTERVAL)));

@@ -1,12 +1,14 @@
 //! Storage of the retained events: segments, which are only appended to while no reader uses them.
 //!
-//! A reader takes a reference to a segment and reads it without a lock. Meanwhile, the publisher appends to a new
-//! segment. So no side waits for the other one, and a reader that is late receives many events at the same time. In a
-//! benchmark, a delivery took less than half the time of an alternative with one `OnceLock` per event.
+//! A reader takes a reference to a segment and reads it without a lock. Meanwhile, the publisher appends to a
+//! new segment. So no side waits for the other one, and a reader that is late receives many events at the
+//! same time. In a benchmark, a delivery took less than half the time of an alternative with one `OnceLock`
+//! per event.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
-/// Maximum number of events in a segment. A burst seldom needs two segments, and a batch keeps little memory alive.
+/// Maximum number of events in a segment. A burst seldom needs two segments, and a batch keeps little memory
+/// alive.
 const SEGMENT_EVENTS_MAX: usize = 256;
 
 /// Minimum number of segments of a full log, so that most events stay when the oldest segment is removed.
@@ -28,7 +30,8 @@ struct Segment<E> {
     events: Vec<E>,
 }
 
-/// Consecutive events from a log, at least one. A batch keeps its part of the log in memory, so drop it after reading.
+/// Consecutive events from a log, at least one. A batch keeps its part of the log in memory, so drop it after
+/// reading.
 ///
 /// # Examples
 ///
@@ -98,8 +101,8 @@ impl<E> Segments<E> {
         Expired(expired)
     }
 
-    /// Returns the events after `revision` that are in the same segment. Returns `None` if there are no events, or if
-    /// they are no longer retained.
+    /// Returns the events after `revision` that are in the same segment. Returns `None` if there are no
+    /// events, or if they are no longer retained.
     pub(super) fn after(&self, revision: u64) -> Option<Batch<E>> {
         // Most readers need the last segment.
         let last = self.segments.back().filter(|segment| segment.after <= revision);

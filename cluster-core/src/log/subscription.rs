@@ -12,8 +12,8 @@ use crate::event::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
 ///
-/// A subscription stores only a position, so it may wait for any time. If it missed events that are no longer retained,
-/// it receives one [`Delivery::Resync`] instead.
+/// A subscription stores only a position, so it may wait for any time. If it missed events that are no longer
+/// retained, it receives one [`Delivery::Resync`] instead.
 ///
 /// ```
 /// use cluster_core::{Delivery, Epoch, Log, LogOptions, Start};
@@ -59,14 +59,15 @@ struct PendingResync {
 pub enum Delivery<E, S> {
     /// The next events.
     Events(Batch<E>),
-    /// Snapshot that replaces everything that the subscriber knows. The later events follow. It may have a new epoch:
-    /// see [`Subscription::cursor`].
+    /// Snapshot that replaces everything that the subscriber knows. The later events follow. It may have a
+    /// new epoch: see [`Subscription::cursor`].
     Resync {
         /// Revision of the snapshot.
         revision: u64,
         /// Complete state at this revision.
         snapshot: S,
-        /// Why the next events are not available. `None` if the subscription started with [`Start::Snapshot`].
+        /// Why the next events are not available. `None` if the subscription started with
+        /// [`Start::Snapshot`].
         reason: Option<ResyncReason>,
     },
 }
@@ -104,7 +105,8 @@ impl<E, S> Subscription<E, S> {
                 };
                 (revision, Some(PendingResync { cursor, reason: Some(reason) }))
             }
-            // No log reaches this revision, so that a subscriber that resumes with it also starts with a snapshot.
+            // No log reaches this revision, so that a subscriber that resumes with it also starts with a
+            // snapshot.
             Start::Snapshot => {
                 let cursor = Cursor { epoch, revision: u64::MAX };
                 (revision, Some(PendingResync { cursor, reason: None }))
@@ -113,15 +115,17 @@ impl<E, S> Subscription<E, S> {
         Self { shared, position: Position { epoch, revision, pending }, slot: None }
     }
 
-    /// Returns the cursor after the last event that was returned. A new subscription with this cursor continues there.
-    /// If nothing has been returned yet, a subscription with this cursor starts like this one.
+    /// Returns the cursor after the last event that was returned. A new subscription with this cursor
+    /// continues there. If nothing has been returned yet, a subscription with this cursor starts like this
+    /// one.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         let Position { epoch, revision, pending } = self.position;
         pending.map_or(Cursor { epoch, revision }, |pending| pending.cursor)
     }
 
-    /// Whether there are no new events. This does not take the lock, so an event may be published at the same time.
+    /// Whether there are no new events. This does not take the lock, so an event may be published at the same
+    /// time.
     fn is_current(&self) -> bool {
         let Position { epoch, revision, pending } = self.position;
         pending.is_none()
@@ -131,8 +135,8 @@ impl<E, S> Subscription<E, S> {
 }
 
 impl<E, S: Clone> Subscription<E, S> {
-    /// Waits for the next events or the next snapshot. Returns `None` if the log is closed and everything has been
-    /// returned.
+    /// Waits for the next events or the next snapshot. Returns `None` if the log is closed and everything has
+    /// been returned.
     ///
     /// If the future is dropped, no event is lost.
     ///
@@ -156,8 +160,8 @@ impl<E, S: Clone> Subscription<E, S> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Returns the next events or the next snapshot without waiting. Returns `None` if there is nothing new, or if the
-    /// log is closed.
+    /// Returns the next events or the next snapshot without waiting. Returns `None` if there is nothing new,
+    /// or if the log is closed.
     pub fn try_next(&mut self) -> Option<Delivery<E, S>> {
         if self.is_current() {
             return None;
@@ -168,8 +172,8 @@ impl<E, S: Clone> Subscription<E, S> {
 
     /// Polls for the next events or the next snapshot, like [`Subscription::next`].
     ///
-    /// Returns `Ready(None)` if the log is closed and everything has been returned. If the result is `Pending`, the
-    /// next event wakes the waker of the last call.
+    /// Returns `Ready(None)` if the log is closed and everything has been returned. If the result is
+    /// `Pending`, the next event wakes the waker of the last call.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Delivery<E, S>>> {
         // A waker runs foreign code, so clone it before taking the lock, if it will probably be needed.
         let waker = self.is_current().then(|| cx.waker().clone());

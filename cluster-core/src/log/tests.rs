@@ -41,8 +41,8 @@ fn drain(subscription: &mut Subscription<u64, u64>) -> String {
     deliveries.join(" ")
 }
 
-/// A subscription continues at an available cursor. For a cursor of another epoch, a future one, and one that is too
-/// old, it starts with a resync. Afterwards, all receive the new events.
+/// A subscription continues at an available cursor. For a cursor of another epoch, a future one, and one that
+/// is too old, it starts with a resync. Afterwards, all receive the new events.
 #[test]
 fn subscriptions_start_at_a_cursor_or_with_a_resync() {
     let other_epoch = |revision| Start::After(Cursor { epoch: Epoch(8), revision });
@@ -69,8 +69,9 @@ fn subscriptions_start_at_a_cursor_or_with_a_resync() {
     }
 }
 
-/// The decision is made when the subscription starts. It does not change when the log reaches the requested revision
-/// later. The cursor of a subscription that has not returned anything starts another one in the same way.
+/// The decision is made when the subscription starts. It does not change when the log reaches the requested
+/// revision later. The cursor of a subscription that has not returned anything starts another one in the same
+/// way.
 #[test]
 fn an_unknown_cursor_gives_a_resync_although_the_log_reaches_it_later() {
     let unknown = [at(3), at(u64::MAX), Cursor { epoch: Epoch(8), revision: 0 }];
@@ -212,8 +213,8 @@ fn only_the_waker_of_the_last_poll_is_kept() {
     assert_eq!((first.count(), second.count()), (0, 1));
 }
 
-/// A dropped subscription frees the slot of its waker. A slot of an earlier round must not remove the waker that is
-/// there now.
+/// A dropped subscription frees the slot of its waker. A slot of an earlier round must not remove the waker
+/// that is there now.
 #[test]
 fn a_dropped_subscription_is_not_woken_and_frees_its_place() {
     let log = empty(0, 10, 0);
@@ -350,8 +351,8 @@ fn follow(mut subscription: Subscription<u64, u64>, reached: &mpsc::Sender<u64>)
     }
 }
 
-/// First, the publisher waits for all readers after each step, so that they wait in between. Then it publishes without
-/// waiting. One of the logs retains so few events that readers miss some.
+/// First, the publisher waits for all readers after each step, so that they wait in between. Then it
+/// publishes without waiting. One of the logs retains so few events that readers miss some.
 #[test]
 fn readers_on_other_threads_have_the_correct_state_under_load() {
     const READERS: usize = 4;
@@ -484,7 +485,8 @@ fn destructors_may_use_the_log() {
 #[derive(Debug, Clone)]
 enum Op {
     Publish(Vec<u64>),
-    /// Subscriptions: from the snapshot, from the end, or this number of events before the end (after it if negative).
+    /// Subscriptions: from the snapshot, from the end, or this number of events before the end (after it if
+    /// negative).
     Snapshot,
     Now,
     Behind(i64),
@@ -664,8 +666,8 @@ fn run_script(first: u64, retention_events_max: usize, script: Vec<Op>) {
 }
 
 proptest! {
-    /// The deliveries of each subscriber lead to the current snapshot, also if it keeps batches. It receives a resync
-    /// only if it missed events that are no longer retained.
+    /// The deliveries of each subscriber lead to the current snapshot, also if it keeps batches. It receives
+    /// a resync only if it missed events that are no longer retained.
     #[test]
     fn subscribers_reach_the_current_snapshot_after_any_operations(
         first in 0..5_u64,

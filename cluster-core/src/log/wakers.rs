@@ -4,13 +4,13 @@ use std::task::Waker;
 
 /// Wakers of waiting subscriptions.
 ///
-/// A new event takes all of them. A subscription that is dropped or polled again before that finds its waker by its
-/// [`Slot`].
+/// A new event takes all of them. A subscription that is dropped or polled again before that finds its waker
+/// by its [`Slot`].
 #[derive(Default)]
 pub(super) struct WakerSet {
     wakers: Vec<Option<Waker>>,
-    /// Indices of empty entries. They are reused, so the vector does not grow when subscriptions come and go without an
-    /// event.
+    /// Indices of empty entries. They are reused, so the vector does not grow when subscriptions come and go
+    /// without an event.
     free: Vec<usize>,
     /// Number that grows each time the wakers are taken. Slots of earlier rounds are no longer valid.
     round: u64,
@@ -31,8 +31,8 @@ pub(super) fn wake(wakers: Vec<Option<Waker>>) {
 }
 
 impl WakerSet {
-    /// Stores a waker. If the waker at `slot` is still there, it is replaced and returned, so that the caller drops it
-    /// after it has released the lock.
+    /// Stores a waker. If the waker at `slot` is still there, it is replaced and returned, so that the caller
+    /// drops it after it has released the lock.
     pub(super) fn insert(&mut self, slot: &mut Option<Slot>, waker: Waker) -> Option<Waker> {
         if let Some(current) = slot.and_then(|slot| self.at(slot)) {
             return current.replace(waker);

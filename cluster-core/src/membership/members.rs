@@ -54,8 +54,8 @@ impl Membership {
                 self.emit(EventKind::NodeLeft, None, change);
             }
             (Some(old), Some(new)) => {
-                // A connection ends when its node restarts. Without a connection, only the incarnation shows the
-                // restart.
+                // A connection ends when its node restarts. Without a connection, only the incarnation shows
+                // the restart.
                 let is_next_start =
                     cause.has_restarted && old.incarnation != new.incarnation && !new.has_connector();
                 if is_next_start && was_up && new.is_up() {

@@ -1,16 +1,19 @@
-//! Membership: which nodes are in the cluster, and which of them are up. `docs/reference/membership.md` has the rules.
+//! Membership: which nodes are in the cluster, and which of them are up. `docs/reference/membership.md` has
+//! the rules.
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
 //! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],
-//!   [`Membership::handle_observation`] and [`Membership::handle_timeout`]. The last one is due at the time that [`Membership::poll_timeout`] returns.
-//! - **Outputs:** [`Membership::take_effects`] returns operations for the connectors, and [`Membership::take_events`]
-//!   returns events.
-//! - **State:** [`Membership::snapshot`], which is cheap for any number of members, and [`Membership::explain`].
+//!   [`Membership::handle_observation`] and [`Membership::handle_timeout`]. The last one is due at the time
+//!   that [`Membership::poll_timeout`] returns.
+//! - **Outputs:** [`Membership::take_effects`] returns operations for the connectors, and
+//!   [`Membership::take_events`] returns events.
+//! - **State:** [`Membership::snapshot`], which is cheap for any number of members, and
+//!   [`Membership::explain`].
 //!
 //! After each call, execute the effects, and publish the events with [`Membership::snapshot`].
 //!
-//! Members are derived from the reports of the strategies and from the connections. Events are derived from changes of
-//! members. So they always agree.
+//! Members are derived from the reports of the strategies and from the connections. Events are derived from
+//! changes of members. So they always agree.
 
 mod cause;
 mod explain;
@@ -53,11 +56,12 @@ use crate::{
     view::Report,
 };
 
-/// Delay of a timer after which the daemon counts as frozen. Heartbeats may then wait in a socket, so their absence
-/// must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls this local health.
+/// Delay of a timer after which the daemon counts as frozen. Heartbeats may then wait in a socket, so their
+/// absence must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls this
+/// local health.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
-/// Maximum number of nodes that [`Membership::solicited`] returns. If more connections are lost, the other ends have
-/// lost them too, and announce themselves without a request.
+/// Maximum number of nodes that [`Membership::solicited`] returns. If more connections are lost, the other
+/// ends have lost them too, and announce themselves without a request.
 pub const SOLICITED_MAX: usize = 16;
 
 /// Initial state of a membership.
@@ -153,7 +157,8 @@ impl Membership {
         membership
     }
 
-    /// Sets or changes the local node. Reports about its name are ignored from now on, and no connection to it is made.
+    /// Sets or changes the local node. Reports about its name are ignored from now on, and no connection to
+    /// it is made.
     pub fn set_local(&mut self, node: Node, now: Now) {
         let name = node.name().clone();
         let previous = self.local.replace(node);
@@ -181,8 +186,8 @@ impl Membership {
         }
     }
 
-    /// Adds a connector with a new identity. [`ConnectorInput::Started`] reports its start. Add the topologies that use
-    /// it afterwards.
+    /// Adds a connector with a new identity. [`ConnectorInput::Started`] reports its start. Add the
+    /// topologies that use it afterwards.
     pub fn add_connector(&mut self, spec: ConnectorSpec) {
         self.connectors.insert(spec.id, Connector::new(spec, self.random.u64(..)));
     }
@@ -205,8 +210,8 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Handles an event of a connector. Events about earlier operations and generations are ignored, as are all events
-    /// while the connector does not run.
+    /// Handles an event of a connector. Events about earlier operations and generations are ignored, as are
+    /// all events while the connector does not run.
     pub fn handle_connector(&mut self, id: ConnectorId, input: ConnectorInput, now: Now) {
         self.detect_freeze(now);
         let Some(connector) = self.connectors.get_mut(&id) else { return };
@@ -287,8 +292,8 @@ impl Membership {
         }
     }
 
-    /// Handles a report of a topology's strategy. Returns the number of new nodes that were ignored because the
-    /// topology has [`members_max`](TopologySpec::members_max) nodes.
+    /// Handles a report of a topology's strategy. Returns the number of new nodes that were ignored because
+    /// the topology has [`members_max`](TopologySpec::members_max) nodes.
     ///
     /// # Errors
     /// [`ReportRefused`]: the report changed nothing, and the topology is degraded until the next valid report.
@@ -326,8 +331,8 @@ impl Membership {
         result
     }
 
-    /// Removes a node that its strategies do not report any more. Returns the topologies that had the node. A topology
-    /// whose strategy still reports the node keeps it.
+    /// Removes a node that its strategies do not report any more. Returns the topologies that had the node. A
+    /// topology whose strategy still reports the node keeps it.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
         let is_unconfirmed =
             |topology: &Topology| topology.get(node).is_some_and(|node| node.absence().is_some());
@@ -395,8 +400,8 @@ impl Membership {
         Demand { wanted, addresses: addresses.into(), recovery }
     }
 
-    /// Ends each input: derives the members of changed connections, removes nodes that are due, starts operations,
-    /// and updates the statuses. Removals precede operations, so that no removed node is dialled.
+    /// Ends each input: derives the members of changed connections, removes nodes that are due, starts
+    /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
         let is_draining = self.local.as_ref().is_some_and(Node::is_leaving)
             || self.topologies.values().any(|topology| topology.is_local_leaving);
@@ -504,8 +509,9 @@ impl Membership {
         self.connectors.values().fold(self.dials, |dials, connector| dials + connector.dials)
     }
 
-    /// Returns up to [`SOLICITED_MAX`] nodes that are connected as soon as they announce themselves. A strategy can
-    /// request this announcement, so that a lost connection does not wait for the next regular heartbeat.
+    /// Returns up to [`SOLICITED_MAX`] nodes that are connected as soon as they announce themselves. A
+    /// strategy can request this announcement, so that a lost connection does not wait for the next regular
+    /// heartbeat.
     #[must_use]
     pub fn solicited(&self) -> BTreeSet<String> {
         self.connectors
@@ -523,8 +529,8 @@ impl Membership {
     }
 }
 
-/// Returns a function that decides whether a topology of a connector allows an attempt to connect a node.
-/// An answer to the failure detector replaces an announcement, because it proves that the node has the secret.
+/// Returns a function that decides whether a topology of a connector allows an attempt to connect a node. An
+/// answer to the failure detector replaces an announcement, because it proves that the node has the secret.
 fn attempt_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
     observations: &BTreeMap<NodeName, Observed>,

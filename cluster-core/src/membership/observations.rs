@@ -31,8 +31,8 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Keeps what the failure detector had reported before the restart of the daemon, until it reports again. If there
-    /// is a failure detector, call this before [`Membership::restore`].
+    /// Keeps what the failure detector had reported before the restart of the daemon, until it reports again.
+    /// If there is a failure detector, call this before [`Membership::restore`].
     pub fn restore_observations(&mut self) {
         for member in self.members.values().filter(|member| !member.is_self) {
             let observed = Observed { liveness: None, node: Some(restore::node(member)) };
@@ -40,14 +40,15 @@ impl Membership {
         }
     }
 
-    /// Whether the failure detector decides about all members: each has answered, and none is up without answering.
+    /// Whether the failure detector decides about all members: each has answered, and none is up without
+    /// answering.
     #[must_use]
     pub fn is_monitored(&self) -> bool {
         self.unmonitored.is_empty()
     }
 
-    /// Returns the results that apply to a member. A conclusion does not apply to a later start that announces itself,
-    /// because that start may have no failure detector.
+    /// Returns the results that apply to a member. A conclusion does not apply to a later start that
+    /// announces itself, because that start may have no failure detector.
     pub(super) fn observed(&self, name: &NodeName) -> Observed {
         let mut observed = self.observations.get(name).cloned().unwrap_or_default();
         let announcing = self.topologies.values().filter(|topology| topology.ttl.is_some());
@@ -69,8 +70,8 @@ impl Membership {
     pub(super) fn index_observation(&mut self, name: &NodeName) {
         let member = self.members.get(name);
         let liveness = self.observations.get(name).and_then(|observed| observed.liveness);
-        // A member that never answered counts even while it is down. Otherwise, the first node that reports it would make
-        // its heartbeats rare, and so prolong the time-out at the other nodes.
+        // A member that never answered counts even while it is down. Otherwise, the first node that reports
+        // it would make its heartbeats rare, and so prolong the time-out at the other nodes.
         let is_unmonitored = |(member, liveness): (&Arc<Member>, Liveness)| {
             liveness == Liveness::Unanswered || (liveness.is_dead() && member.is_up())
         };

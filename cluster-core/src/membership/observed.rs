@@ -21,8 +21,8 @@ impl Observed {
         self.is_alive() && self.node.as_ref().is_some_and(Node::is_available)
     }
 
-    /// Returns the current form of a report. If the node wrote the report itself, the failure detector has the same
-    /// description, and repairs lost changes sooner.
+    /// Returns the current form of a report. If the node wrote the report itself, the failure detector has
+    /// the same description, and repairs lost changes sooner.
     pub(super) fn current<'a>(&'a self, reported: &'a ReportedNode) -> &'a Node {
         let is_same = |node: &&Node| self.is_alive() && node.incarnation() == reported.node.incarnation();
         self.node.as_ref().filter(is_same).unwrap_or(&reported.node)

@@ -1,5 +1,5 @@
-//! Restores the members after a restart of the daemon. They keep their state until their strategies and connectors
-//! report, so a restart alone causes no event.
+//! Restores the members after a restart of the daemon. They keep their state until their strategies and
+//! connectors report, so a restart alone causes no event.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::{
 };
 
 impl Membership {
-    /// Restores the members in [`MembershipOptions::members`](super::MembershipOptions::members). Call it when the
-    /// connectors, the topologies and the local node have been added, and before any of them runs.
+    /// Restores the members in [`MembershipOptions::members`](super::MembershipOptions::members). Call it
+    /// when the connectors, the topologies and the local node have been added, and before any of them runs.
     ///
-    /// `topologies` are the topologies from before the restart. If `awaits_local` is true, a connector will report the
-    /// local node, and the previous one stays until then.
+    /// `topologies` are the topologies from before the restart. If `awaits_local` is true, a connector will
+    /// report the local node, and the previous one stays until then.
     pub fn restore<'a>(
         &mut self,
         topologies: impl IntoIterator<Item = &'a TopologyName>,

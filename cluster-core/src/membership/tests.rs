@@ -21,8 +21,8 @@ use expect_test::Expect;
 
 use self::world::World;
 
-/// Runs a transcript. Each line is an operation, followed by indented lines with the events and effects that it
-/// must cause, and the second in which they happen.
+/// Runs a transcript. Each line is an operation, followed by indented lines with the events and effects that
+/// it must cause, and the second in which they happen.
 #[track_caller]
 #[expect(clippy::needless_pass_by_value, reason = "callers pass the result of expect!")]
 fn check(transcript: Expect) {

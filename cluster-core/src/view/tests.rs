@@ -53,8 +53,8 @@ fn a_ready_node_is_preferred_and_only_ready_nodes_conflict() {
     }
 }
 
-/// Otherwise, one large node would empty the list, and all members would be removed. The receiver rejects the list with
-/// an error.
+/// Otherwise, one large node would empty the list, and all members would be removed. The receiver rejects the
+/// list with an error.
 #[test]
 fn a_node_that_is_too_large_stays_in_the_list() {
     let large = node("b", &"x".repeat(NODE_BYTES_MAX));

@@ -1,8 +1,9 @@
 //! Access rules of the API on a port.
 //!
-//! Web pages in a browser on this machine can send requests to a loopback port. By DNS rebinding, where the name of the
-//! page suddenly resolves to 127.0.0.1, they could also read the responses. The headers `Host` and `Origin` show such
-//! requests. On other ports, a browser sends its client certificate for any page, and only `Origin` shows the page.
+//! Web pages in a browser on this machine can send requests to a loopback port. By DNS rebinding, where the
+//! name of the page suddenly resolves to 127.0.0.1, they could also read the responses. The headers `Host`
+//! and `Origin` show such requests. On other ports, a browser sends its client certificate for any page, and
+//! only `Origin` shows the page.
 
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -50,7 +50,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the event log with the current snapshot.
     fn log(&self) -> &EventLog;
 
-    /// Waits until the member list is complete, or will not be soon. See [`Snapshot::is_complete`](cluster_core::Snapshot::is_complete).
+    /// Waits until the member list is complete, or will not be soon. See
+    /// [`Snapshot::is_complete`](cluster_core::Snapshot::is_complete).
     fn wait_complete(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -75,7 +76,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns what is known about a node, or `None` if it is unknown.
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>>;
 
-    /// Removes a node from the topologies that do not report it any more. Returns `None` if the node is unknown.
+    /// Removes a node from the topologies that do not report it any more. Returns `None` if the node is
+    /// unknown.
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;
 
     /// Drains the local node, or changes its attributes.

@@ -38,13 +38,13 @@ pub(super) type Shutdown = watch::Receiver<()>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum number of connections. Another one receives the status 503. Event streams use at most 15 of 16
-    /// connections, so that other requests find a free one. Default: 4,096, and at most half of the files that this
-    /// process may open.
+    /// connections, so that other requests find a free one. Default: 4,096, and at most half of the files
+    /// that this process may open.
     pub connections_max: usize,
     /// Time for the header of a request, and for an idle connection.
     pub header_read_timeout: Duration,
-    /// Interval of comments in event streams. They let both sides detect a lost connection. The default is below the
-    /// time-out of 5 s that some clients have, such as httpx.
+    /// Interval of comments in event streams. They let both sides detect a lost connection. The default is
+    /// below the time-out of 5 s that some clients have, such as httpx.
     pub keep_alive_interval: Duration,
     /// Time for requests in progress when the server stops.
     pub drain_max: Duration,
@@ -78,8 +78,8 @@ pub(super) enum Overload {
     CloseOldest(VecDeque<AbortHandle>),
 }
 
-/// Serves a router until `shutdown` is ready. Then it closes the listener and the event streams. Other requests have
-/// [`Limits::drain_max`] to finish.
+/// Serves a router until `shutdown` is ready. Then it closes the listener and the event streams. Other
+/// requests have [`Limits::drain_max`] to finish.
 pub(super) async fn serve_router(
     listener: Listener,
     router: impl FnOnce(&Shutdown) -> Router,

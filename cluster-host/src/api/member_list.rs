@@ -1,4 +1,5 @@
-//! Lists of all members, written in chunks: a list of 100,000 members never needs the memory of its complete text.
+//! Lists of all members, written in chunks: a list of 100,000 members never needs the memory of its complete
+//! text.
 
 use std::{
     convert::Infallible,

@@ -1,7 +1,7 @@
 //! Serves the web page at `/`, which shows the members, the topologies and the events.
 //!
-//! The page consists of three static files. Its script reads all data from `/v1`, with the same access rules as any
-//! other client.
+//! The page consists of three static files. Its script reads all data from `/v1`, with the same access rules
+//! as any other client.
 //!
 //! | path | content |
 //! |---|---|
@@ -17,11 +17,13 @@
 //!
 //! After the first resync, one more request reads the earlier events. They appear only in the list of events.
 //!
-//! Each frame updates only the elements that have changed, and each list has a limit. So the page stays fast with
-//! thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send a token.
+//! Each frame updates only the elements that have changed, and each list has a limit. So the page stays fast
+//! with thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send
+//! a token.
 //!
-//! **Invariant:** data from a node appears in the document only as text. The content security policy enforces this: the
-//! browser runs only this script, creates no elements from strings, and sends no requests to other servers.
+//! **Invariant:** data from a node appears in the document only as text. The content security policy enforces
+//! this: the browser runs only this script, creates no elements from strings, and sends no requests to other
+//! servers.
 
 use axum::{
     Router,
@@ -37,7 +39,8 @@ use axum::{
 };
 use sha2::{Digest as _, Sha256};
 
-/// Content security policy of the page. The script sets single style properties, which the policy always allows.
+/// Content security policy of the page. The script sets single style properties, which the policy always
+/// allows.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";

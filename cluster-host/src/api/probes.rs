@@ -1,5 +1,5 @@
-//! Probes and metrics: `/healthz`, `/ready` and `/metrics`. The responses contain no names and no addresses of nodes.
-//! Therefore they need no token, and can have a listener that other machines reach.
+//! Probes and metrics: `/healthz`, `/ready` and `/metrics`. The responses contain no names and no addresses
+//! of nodes. Therefore they need no token, and can have a listener that other machines reach.
 //!
 //! | path | response |
 //! |---|---|
@@ -24,8 +24,8 @@ const CONTROLLER_RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 64;
 
-/// Serves only the probes and metrics until `shutdown` is ready. If there are too many connections, the oldest one is
-/// closed.
+/// Serves only the probes and metrics until `shutdown` is ready. If there are too many connections, the
+/// oldest one is closed.
 ///
 /// # Examples
 ///

@@ -82,8 +82,8 @@ impl StateFilter {
     }
 }
 
-/// Formats names as `,a,b,`, so that a regular expression can search for `,a,`. Prometheus does the same with its
-/// lists.
+/// Formats names as `,a,b,`, so that a regular expression can search for `,a,`. Prometheus does the same with
+/// its lists.
 fn list<'a>(names: impl Iterator<Item = &'a TopologyName>) -> String {
     names.fold(",".to_owned(), |list, name| list + name.as_str() + ",")
 }

@@ -90,7 +90,8 @@ async fn count_request(State(counters): State<Arc<ApiCounters>>, request: Reques
     response
 }
 
-/// Query parameters of a request. Each `T` rejects unknown ones, so that a wrong filter does not select everything.
+/// Query parameters of a request. Each `T` rejects unknown ones, so that a wrong filter does not select
+/// everything.
 struct Parameters<T>(T);
 
 #[derive(Debug, Deserialize)]
@@ -315,8 +316,8 @@ async fn events(
     Ok(respond("text/event-stream", stream.into_body()))
 }
 
-/// Waits until the member list is complete, or the server stops. Without saved state, the first list after a restart would name
-/// the local node alone.
+/// Waits until the member list is complete, or the server stops. Without saved state, the first list after a
+/// restart would name the local node alone.
 fn complete_list(state: &AppState) -> BoxFuture<'static, ()> {
     let (backend, mut shutdown) = (Arc::clone(&state.backend), state.shutdown.clone());
     Box::pin(async move {

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::net::{Listener, ListeningSocket};
 
-/// Serves the API until `shutdown` is ready. Then it closes the listener and the event streams. Other requests have
-/// [`Limits::drain_max`] to finish.
+/// Serves the API until `shutdown` is ready. Then it closes the listener and the event streams. Other
+/// requests have [`Limits::drain_max`] to finish.
 ///
 /// # Examples
 ///

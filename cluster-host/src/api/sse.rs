@@ -1,7 +1,7 @@
 //! The event stream, as server-sent events.
 //!
-//! A chunk is written when the connection has room for it. A slow client therefore costs the memory of one chunk and
-//! does not slow down others: its position in the log is a cursor.
+//! A chunk is written when the connection has room for it. A slow client therefore costs the memory of one
+//! chunk and does not slow down others: its position in the log is a cursor.
 
 use std::{
     convert::Infallible,
@@ -118,7 +118,8 @@ impl EventStream {
             let delivery = match &mut self.end {
                 End::At(end) if self.subscription.cursor() == *end => None,
                 End::At(_) => self.subscription.try_next(),
-                // This check needs no waker: `Connection::serve` waits for the shutdown, and then polls this stream.
+                // This check needs no waker: `Connection::serve` waits for the shutdown, and then polls this
+                // stream.
                 End::Shutdown { shutdown, .. } if shutdown.has_changed().is_err() => None,
                 End::Shutdown { keep_alive, .. } => match self.subscription.poll_next(cx) {
                     Poll::Ready(delivery) => delivery,

@@ -33,8 +33,8 @@ enum Shell {
 pub(super) fn run(args: &CompletionsArgs, mut command: Command, out: &mut dyn Write) -> Result<ExitCode> {
     // The generators panic if they cannot write, so they write into memory.
     let mut script = Vec::new();
-    // If the name of a program has a hyphen, the bash script of clap_complete 4.6.11 has two names for each command.
-    // Then bash completes no options.
+    // If the name of a program has a hyphen, the bash script of clap_complete 4.6.11 has two names for each
+    // command. Then bash completes no options.
     let (wrong, right) = ("cluster__subcmd__host", "cluster__host");
     let name = command.get_name().to_owned();
     match args.shell {

@@ -49,8 +49,8 @@ impl ErrorLog {
     }
 }
 
-/// Waits until the reader of the standard output has ended. Otherwise a command would only detect this at the next
-/// event.
+/// Waits until the reader of the standard output has ended. Otherwise a command would only detect this at the
+/// next event.
 pub(super) async fn stdout_closed() {
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     loop {

@@ -1,5 +1,5 @@
-//! The log on standard error, as text or as JSON. Each line has a short event, and its values in fields such as
-//! `topology=`, `node=` and `err=`.
+//! The log on standard error, as text or as JSON. Each line has a short event, and its values in fields such
+//! as `topology=`, `node=` and `err=`.
 
 use std::{
     fmt,

@@ -1,5 +1,5 @@
-//! The command line. Commands print results to standard output and errors to standard error. The exit code shows
-//! the kind of an error: see `Exit`.
+//! The command line. Commands print results to standard output and errors to standard error. The exit code
+//! shows the kind of an error: see `Exit`.
 #![expect(clippy::print_stderr, reason = "commands print errors here")]
 
 mod check;
@@ -118,8 +118,8 @@ pub(super) struct RunArgs {
     /// Configuration file (TOML)
     #[arg(long, value_name = "FILE", required_unless_present = "stdio")]
     pub(super) config: Option<PathBuf>,
-    /// Run as part of the process that starts the daemon, which controls it by lines of JSON on standard input and
-    /// output
+    /// Run as part of the process that starts the daemon, which controls it by lines of JSON on standard
+    /// input and output
     #[arg(long, conflicts_with = "config")]
     pub(super) stdio: bool,
     #[command(flatten)]
@@ -218,7 +218,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs the command in the arguments of the process, with these built-in plugins instead of only [`crate::connectors`].
+/// Runs the command in the arguments of the process, with these built-in plugins instead of only
+/// [`crate::connectors`].
 #[must_use]
 pub fn main_with(plugins: &[&'static PluginEntry]) -> ExitCode {
     plugins::BUILTINS.get_or_init(|| plugins.to_vec());

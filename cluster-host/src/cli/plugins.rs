@@ -161,8 +161,8 @@ fn without_path(rejected: &RejectedPlugin) -> String {
     }
 }
 
-/// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise `plugins` in the
-/// current directory.
+/// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
+/// `plugins` in the current directory.
 fn default_directory() -> PathBuf {
     let installed =
         || Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host/plugins"));
@@ -179,8 +179,8 @@ pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
 }
 
 impl DirectoryArgs {
-    /// Returns the plugins of the directory and of this program. An unreadable directory is an error, except for a
-    /// missing default directory of a program with built-in strategies.
+    /// Returns the plugins of the directory and of this program. An unreadable directory is an error, except
+    /// for a missing default directory of a program with built-in strategies.
     pub(super) fn scan(&self) -> Result<PluginRegistry> {
         let registry = registry(&self.plugins)?;
         let Some(problem @ DirectoryError::Unreadable { error, .. }) = registry.directory_error() else {

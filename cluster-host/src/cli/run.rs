@@ -170,7 +170,8 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
                 });
             }
             Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
-                // If the application has ended, so have its connections. Otherwise it only restarts the daemon.
+                // If the application has ended, so have its connections. Otherwise it only restarts the
+                // daemon.
                 Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
                     host.stop_for_restart().await;
                     return Ok(());
@@ -189,8 +190,8 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the directory in which a daemon saves its state unless the configuration names another one. Each node has its own,
-/// so that several daemons can run on one machine.
+/// Returns the directory in which a daemon saves its state unless the configuration names another one. Each
+/// node has its own, so that several daemons can run on one machine.
 fn default_state_directory(
     env: &dyn Fn(&str) -> Option<OsString>,
     cluster: &str,

@@ -1,4 +1,5 @@
-//! `run --stdio`: the process that started the daemon controls it by lines of JSON on standard input and output.
+//! `run --stdio`: the process that started the daemon controls it by lines of JSON on standard input and
+//! output.
 //!
 //! `docs/guides/child-process.md` describes all messages.
 
@@ -98,8 +99,8 @@ fn read_line() -> io::Result<String> {
     Ok(line)
 }
 
-/// Sends the events, and handles the messages of the parent process. Both have their own threads, because a parent process that
-/// does not read must not delay the daemon.
+/// Sends the events, and handles the messages of the parent process. Both have their own threads, because a
+/// parent process that does not read must not delay the daemon.
 pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentExit>> {
     let (exit, exited) = oneshot::channel();
     let (runtime, handle, events) = (Handle::current(), host.clone(), host.subscribe());
@@ -135,7 +136,8 @@ fn send_events(runtime: &Handle, host: &HostHandle, mut events: Subscription<Eve
     }
 }
 
-/// Waits for the next events. Sends `started` when the first round is over, and the parent process has all of its events.
+/// Waits for the next events. Sends `started` when the first round is over, and the parent process has all of
+/// its events.
 async fn next_delivery(
     host: &HostHandle,
     events: &mut Subscription<Event, Snapshot>,

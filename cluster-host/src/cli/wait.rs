@@ -217,8 +217,8 @@ impl MembershipTracker {
     }
 }
 
-/// Returns whether a member is up, or its state and the reason. A member with an unknown connection is not up: its
-/// connector has just started.
+/// Returns whether a member is up, or its state and the reason. A member with an unknown connection is not
+/// up: its connector has just started.
 fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, Option<String>)> {
     if let Some((key, value)) =
         filter.attributes.iter().find(|(key, value)| member.attributes.get(key) != Some(value))

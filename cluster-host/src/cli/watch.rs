@@ -4,8 +4,8 @@
 //! Events ──StreamItem──► ClusterView ──► screen or lines
 //! ```
 //!
-//! A terminal shows a table, which is updated after each change and every second. Other outputs receive the table once,
-//! and then one line per event, or with `--json` the events.
+//! A terminal shows a table, which is updated after each change and every second. Other outputs receive the
+//! table once, and then one line per event, or with `--json` the events.
 
 mod screen;
 

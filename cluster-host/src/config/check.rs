@@ -12,8 +12,8 @@ use serde::Deserialize;
 const TIME_MIN: Duration = Duration::from_millis(10);
 const TIME_MAX: Duration = Duration::from_hours(1);
 
-/// Check of the application, with one of `http`, `tcp` and `exec`. The node is `up` only while the check passes, also at
-/// the other nodes.
+/// Check of the application, with one of `http`, `tcp` and `exec`. The node is `up` only while the check
+/// passes, also at the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
@@ -24,7 +24,8 @@ pub struct CheckConfig {
     pub tcp: Option<String>,
     /// Program with its arguments, without a shell. The exit code 0 passes.
     pub exec: Option<Vec<String>>,
-    /// Environment variables of the daemon that `exec` receives, in addition to the usual ones such as `PATH`.
+    /// Environment variables of the daemon that `exec` receives, in addition to the usual ones such as
+    /// `PATH`.
     pub pass_env: Vec<String>,
     /// Time between the starts of two checks.
     pub interval: ConfigDuration,

@@ -24,17 +24,18 @@ const SECRETS_MAX: usize = 8;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct FailureDetectorConfig {
-    /// Secret of the cluster: a string, { file = "/run/secrets/cluster" } or { env = "SECRET" }. It is read again every
-    /// 5 s. To replace it, write a list: the first secret protects sent datagrams, and all of them are accepted. Default:
-    /// the Erlang cookie in `$HOME/.erlang.cookie`.
+    /// Secret of the cluster: a string, { file = "/run/secrets/cluster" } or { env = "SECRET" }. It is read
+    /// again every 5 s. To replace it, write a list: the first secret protects sent datagrams, and all of
+    /// them are accepted. Default: the Erlang cookie in `$HOME/.erlang.cookie`.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// Time for which a node may be unreachable before it is `down`. A longer time rides out longer network outages, and
-    /// delays each report by as much. Keep it above twice the round-trip time. A paused process has 4 s more.
+    /// Time for which a node may be unreachable before it is `down`. A longer time rides out longer network
+    /// outages, and delays each report by as much. Keep it above twice the round-trip time. A paused process
+    /// has 4 s more.
     pub timeout: ConfigDuration,
-    /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so that several
-    /// daemons can run on one machine.
+    /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so
+    /// that several daemons can run on one machine.
     pub port: NonZeroU16,
     /// IP address to listen at. Default: all addresses of the machine.
     pub bind: Option<IpAddr>,

@@ -34,8 +34,8 @@ const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// Prefix of the variables that describe the event.
 const VARIABLES: &str = "CLUSTER_";
 
-/// `[[on_event]]`: a command or a POST request for each event. Events are delivered in order, and repeated until they
-/// succeed.
+/// `[[on_event]]`: a command or a POST request for each event. Events are delivered in order, and repeated
+/// until they succeed.
 #[derive(Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -44,7 +44,8 @@ pub struct HookConfig {
     #[serde(deserialize_with = "name")]
     #[schemars(with = "String", description = "unique name, under which the position of the hook is saved")]
     pub name: String,
-    /// Program and arguments. The program receives the event as JSON on its standard input. Exit code 0 is success.
+    /// Program and arguments. The program receives the event as JSON on its standard input. Exit code 0 is
+    /// success.
     #[serde(default)]
     pub command: Option<Vec<String>>,
     /// URL that receives each event as a POST request. A status from 200 to 299 is success.
@@ -56,28 +57,31 @@ pub struct HookConfig {
     /// Only events of these topologies and of their members.
     #[serde(default)]
     pub topologies: Option<Vec<String>>,
-    /// Only events of nodes whose name matches one of these patterns. `*` matches any characters, `?` matches one.
+    /// Only events of nodes whose name matches one of these patterns. `*` matches any characters, `?` matches
+    /// one.
     #[serde(default)]
     pub nodes: Option<Vec<String>>,
-    /// Time limit of one attempt. A command that exceeds it is killed, together with the processes that it started.
+    /// Time limit of one attempt. A command that exceeds it is killed, together with the processes that it
+    /// started.
     #[serde(default = "timeout_default")]
     pub timeout: ConfigDuration,
     /// Time between two attempts.
     #[serde(default)]
     pub retry: Retry,
-    /// Time after which an event that fails is skipped. Skipped events are counted and logged. Default: the hook
-    /// repeats the event indefinitely, and later events wait.
+    /// Time after which an event that fails is skipped. Skipped events are counted and logged. Default: the
+    /// hook repeats the event indefinitely, and later events wait.
     #[serde(default)]
     pub give_up_after: Option<ConfigDuration>,
     /// For `command`: environment variables, in addition to `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
     /// `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` of the daemon.
     #[serde(default)]
     pub env: Variables,
-    /// For `command`: more environment variables of the daemon that the command receives, such as `TOKEN` or `AWS_*`.
+    /// For `command`: more environment variables of the daemon that the command receives, such as `TOKEN` or
+    /// `AWS_*`.
     #[serde(default)]
     pub pass_env: Vec<String>,
-    /// For `post`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are read for each
-    /// request.
+    /// For `post`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are read for
+    /// each request.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
     /// For `post`: token for the header `authorization: Bearer TOKEN`.

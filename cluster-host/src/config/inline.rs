@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use super::{document::Document, load};
 
-/// Parses the config of a strategy: JSON, TOML, or `@FILE` with either of them. In TOML, `${VAR}` is replaced.
+/// Parses the config of a strategy: JSON, TOML, or `@FILE` with either of them. In TOML, `${VAR}` is
+/// replaced.
 ///
 /// # Errors
 /// One line with the first error.

@@ -102,8 +102,8 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
     }
 }
 
-/// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS, such a
-/// machine can pass the proof on to another node.
+/// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS,
+/// such a machine can pass the proof on to another node.
 fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
     let has_tls = |connector: &ConnectorConfig| connector.config.get("tls").is_some();
     topology.strategy == "gossip"

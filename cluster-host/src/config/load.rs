@@ -52,7 +52,8 @@ impl Config {
         PartialConfig::read(path, env)?.into_result()
     }
 
-    /// Parses the text of a file. `path` is the name of the file in errors, and relative paths start at its directory.
+    /// Parses the text of a file. `path` is the name of the file in errors, and relative paths start at its
+    /// directory.
     ///
     /// # Errors
     /// All errors in the text, sorted by line.
@@ -64,8 +65,9 @@ impl Config {
         PartialConfig::parse(path, text, env)?.into_result()
     }
 
-    /// Creates a configuration from JSON with the keys of the file. Strings are used as they are, without environment
-    /// variables, and relative paths start at the working directory. Plugins check their options when they start.
+    /// Creates a configuration from JSON with the keys of the file. Strings are used as they are, without
+    /// environment variables, and relative paths start at the working directory. Plugins check their options
+    /// when they start.
     ///
     /// ```
     /// use cluster_host::Config;
@@ -92,8 +94,8 @@ impl Config {
     }
 }
 
-/// Reads a file, and checks the options of its strategies and connectors too. The `[plugins]` of the file apply to the
-/// registry. If they have errors, no plugin is loaded.
+/// Reads a file, and checks the options of its strategies and connectors too. The `[plugins]` of the file
+/// apply to the registry. If they have errors, no plugin is loaded.
 ///
 /// # Examples
 ///
@@ -180,8 +182,8 @@ impl PartialConfig {
 }
 
 impl ConfigParser {
-    /// Parses a configuration. Topologies and hooks with errors are left out. If an error may concern `[plugins]`, all
-    /// topologies are left out, because it is unknown which plugins may be loaded.
+    /// Parses a configuration. Topologies and hooks with errors are left out. If an error may concern
+    /// `[plugins]`, all topologies are left out, because it is unknown which plugins may be loaded.
     fn config(&mut self, mut value: Value) -> Config {
         if value.get("on_event").is_some_and(Value::is_object) {
             self.report("on_event", [ConfigError::new("", "expected a list; write [[on_event]]")]);
@@ -250,8 +252,8 @@ impl ConfigParser {
         cluster_sdk::config::parse(value).map_err(|errors| self.report(path, errors)).ok()
     }
 
-    /// Adds the errors of the part at `path`. One error per key is enough: if an environment variable is not set, its
-    /// value causes further errors.
+    /// Adds the errors of the part at `path`. One error per key is enough: if an environment variable is not
+    /// set, its value causes further errors.
     fn report(&mut self, path: &str, errors: impl IntoIterator<Item = ConfigError>) {
         for error in errors.into_iter().map(|error| error.within(path)) {
             if !self.errors.iter().any(|known| known.path == error.path) {

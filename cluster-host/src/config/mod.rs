@@ -23,9 +23,9 @@
 //! events = ["node_down"]
 //! ```
 //!
-//! A file is read in these steps: `document` parses the TOML, records the line of each key, and replaces `${VAR}`;
-//! `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins; [`warnings`] finds settings
-//! that are allowed, but probably not intended.
+//! A file is read in these steps: `document` parses the TOML, records the line of each key, and replaces
+//! `${VAR}`; `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins;
+//! [`warnings`] finds settings that are allowed, but probably not intended.
 
 mod check;
 mod connect;

@@ -25,29 +25,30 @@ const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 pub struct Options {
     /// When to restart a strategy that has ended.
     pub restart: Restart,
-    /// Number of restarts within `max_seconds` after which the topology is given up. With the defaults, `restart_delay`
-    /// keeps a strategy that always fails below this limit, so it is restarted indefinitely.
+    /// Number of restarts within `max_seconds` after which the topology is given up. With the defaults,
+    /// `restart_delay` keeps a strategy that always fails below this limit, so it is restarted indefinitely.
     pub max_restarts: u32,
     /// Period in seconds for `max_restarts`.
     pub max_seconds: NonZeroU32,
-    /// Time until the first restart of a strategy. It doubles with each further failure, up to 30 s. If you shorten it,
-    /// raise `max_restarts`.
+    /// Time until the first restart of a strategy. It doubles with each further failure, up to 30 s. If you
+    /// shorten it, raise `max_restarts`.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub restart_delay: ConfigDuration,
-    /// Where the strategy runs. Default: strategies of this project run in the daemon, third-party plugins in a
-    /// separate process.
+    /// Where the strategy runs. Default: strategies of this project run in the daemon, third-party plugins in
+    /// a separate process.
     pub isolation: IsolationConfig,
     /// Time between two attempts to connect a node.
     pub retry: ConnectRetry,
-    /// Number of attempts to connect that may start within a quarter of a second. So slow attempts delay no other node.
+    /// Number of attempts to connect that may start within a quarter of a second. So slow attempts delay no
+    /// other node.
     pub dials_max: NonZeroUsize,
     /// Time limit for making or closing a connection.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub deadline: ConfigDuration,
-    /// Time between two listings of a connector's connections; at least 1 s. A connection that was lost without a
-    /// message, as those made by `exec` are, is noticed by the next listing.
+    /// Time between two listings of a connector's connections; at least 1 s. A connection that was lost
+    /// without a message, as those made by `exec` are, is noticed by the next listing.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub list_interval: ConfigDuration,
@@ -120,10 +121,11 @@ pub struct Prune(PrunePolicy);
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 struct PruneTable {
-    /// Time from the first result without a node to the removal of the node. Nodes that announce that they leave are
-    /// removed immediately.
+    /// Time from the first result without a node to the removal of the node. Nodes that announce that they
+    /// leave are removed immediately.
     after: ConfigDuration,
-    /// Longer time that applies while the results are empty, because an empty result is usually an error of the source.
+    /// Longer time that applies while the results are empty, because an empty result is usually an error of
+    /// the source.
     hold: ConfigDuration,
 }
 

@@ -6,21 +6,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::{Map, Value};
 
-/// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must be up, if there is one.
+/// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must be up, if
+/// there is one.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReadyConfig {
     /// Number of members that must be up, including the local node.
     pub min_members: u32,
-    /// Topologies that must have answered, even with an empty list. Default: all, but only for ten seconds after the start of the
-    /// daemon. `[]` waits for none.
+    /// Topologies that must have answered, even with an empty list. Default: all, but only for ten seconds
+    /// after the start of the daemon. `[]` waits for none.
     #[serde(deserialize_with = "topologies")]
     #[schemars(with = "Option<Vec<String>>")]
     pub topologies: Option<Vec<TopologyName>>,
-    /// Whether the conditions apply only at the start. Later, the daemon stays ready as long as its local node is up.
-    /// With `false`, it is not ready whenever fewer than `min_members` members are up. Then the loss of one node can
-    /// take all other nodes out of service.
+    /// Whether the conditions apply only at the start. Later, the daemon stays ready as long as its local
+    /// node is up. With `false`, it is not ready whenever fewer than `min_members` members are up. Then the
+    /// loss of one node can take all other nodes out of service.
     pub once: bool,
 }
 

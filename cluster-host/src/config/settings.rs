@@ -61,8 +61,8 @@ pub struct Config {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReloadConfig {
-    /// Whether the daemon reloads when the configuration file or a plugin file changes. With `false` it reloads on
-    /// request: `cluster-host reload`, SIGHUP, or `POST /v1/reload`.
+    /// Whether the daemon reloads when the configuration file or a plugin file changes. With `false` it
+    /// reloads on request: `cluster-host reload`, SIGHUP, or `POST /v1/reload`.
     pub watch: bool,
 }
 
@@ -76,20 +76,21 @@ pub struct ApiConfig {
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub listen: Option<ListenAddress>,
-    /// Additional address for `/healthz`, `/ready` and `/metrics` only: `ADDR:PORT`, such as `0.0.0.0:4445`, or
-    /// `unix:PATH`. It needs no token, because the responses contain no names and no addresses of nodes. The option
-    /// `--probe-listen` has priority.
+    /// Additional address for `/healthz`, `/ready` and `/metrics` only: `ADDR:PORT`, such as `0.0.0.0:4445`,
+    /// or `unix:PATH`. It needs no token, because the responses contain no names and no addresses of nodes.
+    /// The option `--probe-listen` has priority.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub probe_listen: Option<ListenAddress>,
-    /// File with the tokens that clients may use on a port, one per line. Only its owner may have access to the file.
-    /// Changes take effect immediately.
+    /// File with the tokens that clients may use on a port, one per line. Only its owner may have access to
+    /// the file. Changes take effect immediately.
     #[serde(default)]
     pub token_file: Option<PathBuf>,
     /// TLS on a port.
     #[serde(default)]
     pub tls: Option<TlsConfig>,
-    /// Whether clients with a token or a certificate may use `reload`, `forget`, `drain` and `attributes` on a port.
+    /// Whether clients with a token or a certificate may use `reload`, `forget`, `drain` and `attributes` on
+    /// a port.
     #[serde(default)]
     pub allow_writes: bool,
     /// Whether clients may send the token without TLS, for example because a proxy encrypts the connection.

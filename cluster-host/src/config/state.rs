@@ -12,9 +12,10 @@ use serde::Deserialize;
 pub struct StateConfig {
     /// Whether the daemon saves the members and the position of each hook, and restores them after a restart.
     pub enabled: bool,
-    /// Directory of the saved state. The daemon creates it with mode 0700. Each daemon needs its own directory. A relative path
-    /// starts at the directory of the configuration file. Default: `CLUSTER-NODE` in `$STATE_DIRECTORY`, which systemd sets, or
-    /// in `~/.local/state/cluster-host`. Without `[node]` there is no default.
+    /// Directory of the saved state. The daemon creates it with mode 0700. Each daemon needs its own
+    /// directory. A relative path starts at the directory of the configuration file. Default: `CLUSTER-NODE`
+    /// in `$STATE_DIRECTORY`, which systemd sets, or in `~/.local/state/cluster-host`. Without `[node]` there
+    /// is no default.
     pub directory: Option<PathBuf>,
 }
 

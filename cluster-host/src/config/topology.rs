@@ -58,7 +58,8 @@ fn members_max_default() -> NonZeroUsize {
 }
 
 impl TopologyConfig {
-    /// Returns whether two topologies share a connector: `connect` and the options of connections must be equal.
+    /// Returns whether two topologies share a connector: `connect` and the options of connections must be
+    /// equal.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {
         self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
     }

@@ -9,8 +9,9 @@ use super::{
     topology,
 };
 
-/// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It starts no
-/// strategy and no connector. [`PluginRegistry::apply_config`] must have applied the `[plugins]` of the configuration.
+/// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It
+/// starts no strategy and no connector. [`PluginRegistry::apply_config`] must have applied the `[plugins]` of
+/// the configuration.
 ///
 /// # Examples
 ///
@@ -66,8 +67,8 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
     silent.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the rejected plugin files if a topology uses a built-in strategy. Without such a strategy, a rejected file
-/// that the configuration needs is an error.
+/// Returns the rejected plugin files if a topology uses a built-in strategy. Without such a strategy, a
+/// rejected file that the configuration needs is an error.
 pub(super) fn rejected_files(config: &Config, registry: &PluginRegistry) -> Vec<Reason> {
     let is_builtin = |topology: &TopologyConfig| {
         registry.find(ExportKind::Strategy, &topology.strategy).is_ok_and(|source| source.path().is_none())
@@ -160,8 +161,8 @@ impl Validator<'_> {
     }
 }
 
-/// Returns the option for the Erlang cookie that a strategy and its connector do not have in common. Without a secret,
-/// `authenticated_gossip` uses the cookie.
+/// Returns the option for the Erlang cookie that a strategy and its connector do not have in common. Without
+/// a secret, `authenticated_gossip` uses the cookie.
 fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
     let uses_cookie = topology.strategy == "authenticated_gossip" && topology.config.get("secret").is_none();
     let differs = |option: &&str| topology.config.get(option) != connector.config.get(option);

@@ -1,7 +1,7 @@
 //! Applies a configuration: changes the instances and the membership to the desired state.
 //!
-//! Additions come before removals. The members of a removed topology stay until each added topology has reported its
-//! own, at most [`REPORT_AWAITED_MAX`]. So a node that is in both never leaves.
+//! Additions come before removals. The members of a removed topology stay until each added topology has
+//! reported its own, at most [`REPORT_AWAITED_MAX`]. So a node that is in both never leaves.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -149,7 +149,8 @@ impl Controller {
         self.stop_instance(&InstanceId::Connector(id), StopReason::Restart, now);
     }
 
-    /// Removes the topologies whose members need not stay any longer, and the connectors that no topology uses.
+    /// Removes the topologies whose members need not stay any longer, and the connectors that no topology
+    /// uses.
     pub(super) fn remove_due(&mut self) {
         let now = clock::now();
         for name in self.active.take_due(&self.membership.snapshot(), now.instant) {

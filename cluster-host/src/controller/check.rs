@@ -15,8 +15,8 @@ use tokio::{
 
 use crate::config::CheckConfig;
 
-/// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a command may
-/// differ each time.
+/// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a
+/// command may differ each time.
 const REASON_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Part of a response that is read. Kubernetes has the same limit.
@@ -85,7 +85,8 @@ async fn check(config: &CheckConfig) -> Result<(), Box<dyn Error + Send + Sync>>
     Ok(())
 }
 
-/// Sends a request on a new connection. The client of the SDK would use proxies, and follow redirects to other machines.
+/// Sends a request on a new connection. The client of the SDK would use proxies, and follow redirects to
+/// other machines.
 async fn get(url: &Uri) -> Result<(), Box<dyn Error + Send + Sync>> {
     let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(80));
     let (mut sender, connection) = http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;

@@ -1,4 +1,5 @@
-//! Desired state: a configuration with its plugins, found and checked. Creating it starts and changes nothing.
+//! Desired state: a configuration with its plugins, found and checked. Creating it starts and changes
+//! nothing.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,7 +25,8 @@ use crate::{
     status::TopologyStats,
 };
 
-/// Reason why a host did not start, or why a new configuration was refused. A running host keeps its configuration.
+/// Reason why a host did not start, or why a new configuration was refused. A running host keeps its
+/// configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -46,8 +48,8 @@ pub enum StartError {
         #[source]
         error: LoadError,
     },
-    /// A plugin that is linked into the program refuses its options. Other plugins run in processes of their own, and
-    /// refuse wrong options when they start. (operator)
+    /// A plugin that is linked into the program refuses its options. Other plugins run in processes of their
+    /// own, and refuse wrong options when they start. (operator)
     #[error("topology {topology}: {}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Options {
         /// Topology with the wrong options.
@@ -144,8 +146,8 @@ impl DesiredState {
         Ok(desired)
     }
 
-    /// Returns a fingerprint of each topology's source. A hash keeps the secrets of its config out of the state
-    /// directory.
+    /// Returns a fingerprint of each topology's source. A hash keeps the secrets of its config out of the
+    /// state directory.
     pub(crate) fn sources(&self) -> Sources {
         let fingerprint = |TopologyConfig { strategy, config, .. }: &TopologyConfig| {
             let config = config.to_value().to_string();
@@ -156,7 +158,8 @@ impl DesiredState {
         self.topologies.iter().map(|(name, topology)| (name.clone(), fingerprint(&topology.config))).collect()
     }
 
-    /// Returns the index of a topology's connector. An earlier topology with an equal `connect` has the same one.
+    /// Returns the index of a topology's connector. An earlier topology with an equal `connect` has the same
+    /// one.
     fn connector(
         &mut self,
         resolver: &Resolver<'_>,

@@ -37,8 +37,8 @@ pub struct ConfigDiff {
     pub added: Vec<TopologyName>,
     /// Topologies with another strategy, or another configuration of the strategy.
     pub changed: Vec<TopologyName>,
-    /// Topologies whose strategy is restarted with the same configuration, because its plugin file or isolation
-    /// changed.
+    /// Topologies whose strategy is restarted with the same configuration, because its plugin file or
+    /// isolation changed.
     pub restarted: Vec<TopologyName>,
     /// Topologies with other options or another connector, whose strategy keeps running.
     pub adjusted: Vec<TopologyName>,
@@ -69,7 +69,8 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("state", |one, other| one.state != other.state),
 ];
 
-/// The tables without topologies or hooks that a reload can change, and whether two configurations differ there.
+/// The tables without topologies or hooks that a reload can change, and whether two configurations differ
+/// there.
 const TABLES: &[(&str, Differs)] = &[
     ("node", |one, other| one.node != other.node),
     ("failure_detector", |one, other| one.failure_detector != other.failure_detector),
@@ -188,7 +189,8 @@ impl ActiveState {
         diff
     }
 
-    /// Whether a reload can apply a configuration. Otherwise returns the keys that need a restart of the daemon.
+    /// Whether a reload can apply a configuration. Otherwise returns the keys that need a restart of the
+    /// daemon.
     pub(super) fn can_become(&self, config: &Config) -> Result<(), RestartRequired> {
         if self.config.failure_detector.is_some() != config.failure_detector.is_some() {
             return Err(vec!["the presence of [failure_detector]"]);
@@ -225,8 +227,9 @@ impl ActiveState {
         self.wanted = connectors.into_iter().collect();
     }
 
-    /// Returns an identity for each desired connector. A running connector with the same configuration is reused. If
-    /// there is none, one with the same name and a common topology is changed in place. Otherwise the connector is new.
+    /// Returns an identity for each desired connector. A running connector with the same configuration is
+    /// reused. If there is none, one with the same name and a common topology is changed in place. Otherwise
+    /// the connector is new.
     pub(super) fn match_connectors(&mut self, desired: &[DesiredConnector]) -> Vec<ConnectorId> {
         let mut ids: Vec<Option<ConnectorId>> = vec![None; desired.len()];
         self.reuse(&mut ids, desired, |new, old| old.config.shares_connector(&new.config));

@@ -1,5 +1,5 @@
-//! Dry run of a reload: starts each new or changed strategy alone, and compares the nodes that it finds with the
-//! members.
+//! Dry run of a reload: starts each new or changed strategy alone, and compares the nodes that it finds with
+//! the members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

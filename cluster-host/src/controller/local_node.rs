@@ -48,7 +48,8 @@ pub(crate) struct LocalNodeTracker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CheckState {
     Unconfigured,
-    /// The check has no result yet. If the node was up before a restart of the daemon, it is shown as up until then.
+    /// The check has no result yet. If the node was up before a restart of the daemon, it is shown as up
+    /// until then.
     Pending {
         was_up: bool,
     },
@@ -133,7 +134,8 @@ impl LocalNodeTracker {
         self.refresh();
         let configured = LocalNode { attributes: attributes.clone(), ..self.local.clone() };
         if description_bytes(&self.local) > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
-            // A description that does not fit in a datagram would also withhold the check from the other nodes.
+            // A description that does not fit in a datagram would also withhold the check from the other
+            // nodes.
             let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
             warn!(
                 ?keys,
@@ -200,8 +202,8 @@ impl LocalNodeTracker {
         })
     }
 
-    /// Returns the reason with which strategies are stopped when the daemon ends. They announce that the node leaves
-    /// only if it ends with the daemon.
+    /// Returns the reason with which strategies are stopped when the daemon ends. They announce that the node
+    /// leaves only if it ends with the daemon.
     pub(crate) fn stop_reason(&self) -> StopReason {
         let stays =
             |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.outlives_host);
@@ -237,7 +239,8 @@ impl LocalNodeTracker {
     }
 }
 
-/// Returns the incarnation of a node that starts at this time. It grows with each start, as far as the clock is right.
+/// Returns the incarnation of a node that starts at this time. It grows with each start, as far as the clock
+/// is right.
 pub(crate) fn incarnation_at(wall: SystemTime) -> u64 {
     let millis = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     u64::try_from(millis).unwrap_or(u64::MAX)
@@ -280,8 +283,8 @@ mod tests {
         (local.name.as_ref().map(NodeName::as_str), local.incarnation, local.present)
     }
 
-    /// Without a connector that attaches to the node, the node runs and leaves with the daemon. Other connectors are
-    /// ignored.
+    /// Without a connector that attaches to the node, the node runs and leaves with the daemon. Other
+    /// connectors are ignored.
     #[test]
     fn without_a_connector_the_node_runs_as_long_as_the_daemon() {
         let mut tracker = tracker();
@@ -308,8 +311,8 @@ mod tests {
         );
     }
 
-    /// Another start of the daemon is not another incarnation. A connector that does not know the incarnation changes
-    /// nothing.
+    /// Another start of the daemon is not another incarnation. A connector that does not know the incarnation
+    /// changes nothing.
     #[test]
     fn the_incarnation_belongs_to_the_node() {
         for daemon_started in [1_000, 9_000] {

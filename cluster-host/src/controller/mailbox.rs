@@ -1,7 +1,7 @@
 //! Queue of plugin events that wait for the controller.
 //!
-//! Plugins call from their own threads and never wait. Reports keep their order and none replaces another one: even a
-//! complete list does not repeat that a node has left.
+//! Plugins call from their own threads and never wait. Reports keep their order and none replaces another
+//! one: even a complete list does not repeat that a node has left.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -14,7 +14,8 @@ use tokio::sync::Notify;
 
 use super::{restart::ExitReason, spec::EventSource};
 
-/// Nodes in the reports that may wait for one topology. A report that does not fit is refused, except the first one.
+/// Nodes in the reports that may wait for one topology. A report that does not fit is refused, except the
+/// first one.
 pub(crate) const PENDING_NODES_MAX: usize = 200_000;
 /// Other events that may wait. If there are more, changes of connections are dropped.
 pub(crate) const PENDING_EVENTS_MAX: usize = 200_000;
@@ -134,8 +135,8 @@ mod tests {
         mailbox.drain().reports.into_values().flat_map(|pending| pending.reports).collect()
     }
 
-    /// The removal of a node has to arrive even if the next complete list does not contain the node either. Without it,
-    /// the node would only be missing, and would stay a member for ten seconds.
+    /// The removal of a node has to arrive even if the next complete list does not contain the node either.
+    /// Without it, the node would only be missing, and would stay a member for ten seconds.
     #[test]
     fn a_complete_list_replaces_no_earlier_changes() {
         let (mailbox, topology) = (Mailbox::default(), TopologyName::try_new("t").unwrap());

@@ -1,5 +1,5 @@
-//! The controller owns the membership. It handles plugin events, time-outs and commands one after the other, and
-//! carries out what follows: operations of connectors, and events in the log.
+//! The controller owns the membership. It handles plugin events, time-outs and commands one after the other,
+//! and carries out what follows: operations of connectors, and events in the log.
 //!
 //! ```text
 //! plugins ──► callbacks ──► mailbox ──► Controller ──► Membership ──► operations ──► connectors
@@ -67,7 +67,8 @@ use crate::{
 /// Requests to the controller. Each is answered through its channel.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Checks that the controller responds. Returns the revision of the last event, which may not be on disk yet.
+    /// Checks that the controller responds. Returns the revision of the last event, which may not be on disk
+    /// yet.
     Ping(oneshot::Sender<u64>),
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
@@ -90,7 +91,8 @@ pub(crate) struct Controller {
     hooks: Hooks,
     detector: Option<FailureDetector>,
     checker: Option<Checker>,
-    /// Instances that are stopping and are not restarted, each with the time when the controller stops waiting for it.
+    /// Instances that are stopping and are not restarted, each with the time when the controller stops
+    /// waiting for it.
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
@@ -178,8 +180,8 @@ impl Controller {
         self.hooks.stop().await;
     }
 
-    /// Restores the members from before the restart. Call it after the configuration was applied, and before the first
-    /// instance starts.
+    /// Restores the members from before the restart. Call it after the configuration was applied, and before
+    /// the first instance starts.
     pub(crate) fn restore(&mut self, sources: &Sources, restored: &Sources) {
         let now = clock::now();
         if self.detector.is_some() {
@@ -216,7 +218,8 @@ impl Controller {
         }
     }
 
-    /// Starts the instances that are due. Connectors start first, because they are needed as soon as a node is known.
+    /// Starts the instances that are due. Connectors start first, because they are needed as soon as a node
+    /// is known.
     fn start_due(&mut self) {
         let now = clock::now();
         let is_due =
@@ -314,8 +317,8 @@ impl Controller {
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
         let presence = tracker.absence().map_or(Ok(()), Err);
-        // A node that ended is shown as down before its description changes. A node that started is shown as up after
-        // that. So the description always belongs to the state that is shown.
+        // A node that ended is shown as down before its description changes. A node that started is shown as
+        // up after that. So the description always belongs to the state that is shown.
         if presence.is_err() {
             self.membership.set_presence(presence.clone(), now);
         }

@@ -61,7 +61,8 @@ struct LastSeen {
     read: Fingerprint,
 }
 
-/// Metadata of all files that a reload reads. It differs if the content or the permissions of a file have changed.
+/// Metadata of all files that a reload reads. It differs if the content or the permissions of a file have
+/// changed.
 #[derive(Debug, PartialEq, Eq)]
 struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
@@ -134,7 +135,8 @@ impl ConfigReloader {
         Arc::clone(&self.seen.lock().await.registry)
     }
 
-    /// Reloads each time when the configuration, the lock file or a plugin changes. Returns only if watching fails.
+    /// Reloads each time when the configuration, the lock file or a plugin changes. Returns only if watching
+    /// fails.
     pub(crate) async fn reload_on_changes(&self, commands: &mpsc::Sender<Command>) -> io::Result<()> {
         loop {
             let paths = self.watched_paths().await;
@@ -199,8 +201,8 @@ impl ConfigReloader {
         self.refused.subscribe()
     }
 
-    /// Returns what a reload would change. Starts each new or changed strategy once, to find the nodes that would join
-    /// or leave.
+    /// Returns what a reload would change. Starts each new or changed strategy once, to find the nodes that
+    /// would join or leave.
     pub(crate) async fn dry_run(
         &self,
         commands: &mpsc::Sender<Command>,
@@ -330,7 +332,8 @@ fn files(config: &Path, registry: &PluginRegistry) -> impl Iterator<Item = PathB
 }
 
 impl Fingerprint {
-    /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin directory.
+    /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin
+    /// directory.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
         let directory = registry.directory().and_then(|directory| fs::read_dir(directory).ok());
         let entries = directory.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));

@@ -1,4 +1,5 @@
-//! Decides whether an instance that exited is restarted, and when. The restart types are those of Erlang supervisors.
+//! Decides whether an instance that exited is restarted, and when. The restart types are those of Erlang
+//! supervisors.
 
 use std::{
     collections::VecDeque,
@@ -150,7 +151,8 @@ mod tests {
         assert!(matches!(decide(Restart::Temporary, failed()), RestartDecision::GiveUp(_)));
     }
 
-    /// With the default options, a strategy that fails immediately after each start is restarted indefinitely.
+    /// With the default options, a strategy that fails immediately after each start is restarted
+    /// indefinitely.
     #[test]
     fn defaults_never_give_up() {
         for random in [0.0, 0.5, 1.0] {

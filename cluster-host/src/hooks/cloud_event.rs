@@ -1,4 +1,5 @@
-//! Events as hooks receive them: `CloudEvents` 1.0 in structured mode, and environment variables for commands.
+//! Events as hooks receive them: `CloudEvents` 1.0 in structured mode, and environment variables for
+//! commands.
 
 use std::time::SystemTime;
 

@@ -33,8 +33,8 @@ impl Filter {
     }
 }
 
-/// Returns whether an event belongs to one of the topologies, or is about a member of one. An event about a removed node
-/// may name no topology. It matches too: an event too many is better than a missing one.
+/// Returns whether an event belongs to one of the topologies, or is about a member of one. An event about a
+/// removed node may name no topology. It matches too: an event too many is better than a missing one.
 fn is_in_topology(event: &Event, names: &BTreeSet<String>) -> bool {
     let is_named = |name: &TopologyName| names.contains(name.as_str());
     match (&event.topology, &event.member) {

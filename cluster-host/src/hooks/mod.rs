@@ -5,10 +5,10 @@
 //!               (one task per hook)                     └──► HookStatuses ──► /v1/hooks
 //! ```
 //!
-//! Each hook is a subscriber of the event log, so a slow or failing hook delays no other one. It holds one event at a
-//! time. The next event follows when the current one is delivered or given up, and the position is saved after that. So a
-//! crash repeats events, and never skips any. If the log no longer has the next event, the hook receives one `resync` event
-//! with all members.
+//! Each hook is a subscriber of the event log, so a slow or failing hook delays no other one. It holds one
+//! event at a time. The next event follows when the current one is delivered or given up, and the position is
+//! saved after that. So a crash repeats events, and never skips any. If the log no longer has the next event,
+//! the hook receives one `resync` event with all members.
 //!
 //! A new hook starts with the events from now on.
 
@@ -39,7 +39,8 @@ use crate::{
     status::HostStatus,
 };
 
-/// Longest time that a hook continues after it is stopped or removed. The remaining events are delivered after a restart.
+/// Longest time that a hook continues after it is stopped or removed. The remaining events are delivered
+/// after a restart.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 /// Longest time to save the position after that.
 const SAVE_MAX: Duration = Duration::from_secs(1);

@@ -156,8 +156,8 @@ impl Worker {
         }
     }
 
-    /// Returns the first matching event of a batch. The log returns the later ones again, so that the worker does not keep the
-    /// batch in memory.
+    /// Returns the first matching event of a batch. The log returns the later ones again, so that the worker
+    /// does not keep the batch in memory.
     fn take_first(&mut self, delivery: Delivery<Event, Snapshot>) -> Option<CloudEvent> {
         let end = self.subscription.cursor();
         let node = self.ctx.status.node();

@@ -104,31 +104,33 @@ impl HostBuilder {
         self
     }
 
-    /// Continues after a host that ended while its node kept running. `incarnation` belongs to the start of the node,
-    /// and `members` are the last members of the earlier host. So the restart of the host causes no event. If there is
-    /// a state directory, the members are read from there instead.
+    /// Continues after a host that ended while its node kept running. `incarnation` belongs to the start of
+    /// the node, and `members` are the last members of the earlier host. So the restart of the host causes no
+    /// event. If there is a state directory, the members are read from there instead.
     #[must_use]
     pub fn resume(mut self, incarnation: u64, members: Vec<Member>) -> Self {
         (self.incarnation, self.members) = (Some(incarnation), members);
         self
     }
 
-    /// Sets changes of the local node from before a restart of the host. They apply before the node is announced.
+    /// Sets changes of the local node from before a restart of the host. They apply before the node is
+    /// announced.
     #[must_use]
     pub(crate) fn update(mut self, update: NodeUpdate) -> Self {
         self.update = update;
         self
     }
 
-    /// Marks the application as independent of this process. If it passes its check, it stays a member when the host stops.
+    /// Marks the application as independent of this process. If it passes its check, it stays a member when
+    /// the host stops.
     #[must_use]
     pub(crate) fn sidecar(mut self) -> Self {
         self.is_sidecar = true;
         self
     }
 
-    /// Sets the directory of the saved state if the configuration has none. If the directory cannot be used, the host logs the
-    /// reason and saves no state.
+    /// Sets the directory of the saved state if the configuration has none. If the directory cannot be used,
+    /// the host logs the reason and saves no state.
     #[must_use]
     pub fn default_state_directory(mut self, directory: &Path) -> Self {
         self.default_state_directory = Some(directory.to_owned());
@@ -138,8 +140,9 @@ impl HostBuilder {
     /// Starts the host on the current tokio runtime.
     ///
     /// # Errors
-    /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if the state
-    /// directory of the configuration cannot be used. Later failures of a strategy are the `reason` of its topology.
+    /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its
+    /// options, or if the state directory of the configuration cannot be used. Later failures of a strategy
+    /// are the `reason` of its topology.
     pub fn start(self) -> Result<Host, StartError> {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
@@ -247,8 +250,8 @@ impl SavedState {
         self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
     }
 
-    /// Returns the local node at the start. An application that passed its check when the daemon ended keeps its incarnation,
-    /// so that the other nodes report no restart.
+    /// Returns the local node at the start. An application that passed its check when the daemon ended keeps
+    /// its incarnation, so that the other nodes report no restart.
     fn local_node(
         &self,
         config: &Config,

@@ -28,7 +28,8 @@ use crate::{
 /// Time between two checks whether each topology has answered.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last state.
+/// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last
+/// state.
 ///
 /// ```
 /// use cluster_host::{Config, Host, PluginRegistry};
@@ -91,14 +92,15 @@ impl HostHandle {
         &self.log
     }
 
-    /// Waits until this number of members is up, including the local node. Returns `None` if the host stops first. The
-    /// method has no time limit: use [`tokio::time::timeout`].
+    /// Waits until this number of members is up, including the local node. Returns `None` if the host stops
+    /// first. The method has no time limit: use [`tokio::time::timeout`].
     pub async fn wait_up(&self, members: usize) -> Option<Snapshot> {
         self.wait_until(|snapshot| snapshot.up().count() >= members).await
     }
 
-    /// Waits until a condition holds. Returns `None` if the host stops first. The condition is checked after each batch
-    /// of events, so a state that lasts only a moment can be missed. To see each event, use [`HostHandle::subscribe`].
+    /// Waits until a condition holds. Returns `None` if the host stops first. The condition is checked after
+    /// each batch of events, so a state that lasts only a moment can be missed. To see each event, use
+    /// [`HostHandle::subscribe`].
     pub async fn wait_until(&self, mut condition: impl FnMut(&Snapshot) -> bool) -> Option<Snapshot> {
         let mut events = self.subscribe();
         loop {
@@ -110,8 +112,8 @@ impl HostHandle {
         }
     }
 
-    /// Waits until each topology has answered, at most ten seconds after the start of the host. Before that, members may be
-    /// missing. [`Snapshot::is_complete`] returns whether all have answered.
+    /// Waits until each topology has answered, at most ten seconds after the start of the host. Before that,
+    /// members may be missing. [`Snapshot::is_complete`] returns whether all have answered.
     pub async fn wait_complete(&self) {
         // No event reports that a topology has answered.
         while clock::now().instant < self.answers_due && !self.members().is_complete() {
@@ -233,7 +235,8 @@ impl HostHandle {
     /// Applies another configuration. Topologies that are equal in both continue to run; see [`ConfigDiff`].
     ///
     /// # Errors
-    /// [`ReloadError`] if a plugin cannot be used, or if a change requires a restart. Nothing has changed then.
+    /// [`ReloadError`] if a plugin cannot be used, or if a change requires a restart. Nothing has changed
+    /// then.
     pub async fn apply(
         &self,
         config: Config,
@@ -255,8 +258,8 @@ impl HostHandle {
         Ok(reloaded)
     }
 
-    /// Returns what [`HostHandle::reload`] would change. New strategies run until their first result, for at most ten
-    /// seconds.
+    /// Returns what [`HostHandle::reload`] would change. New strategies run until their first result, for at
+    /// most ten seconds.
     ///
     /// # Errors
     /// See [`HostHandle::reload`].
@@ -265,8 +268,8 @@ impl HostHandle {
         reloader.dry_run(&self.commands, &self.log, self.node()).await
     }
 
-    /// Returns a channel with the outcome of the last reload: `true` if it was refused. `None` without a configuration
-    /// file.
+    /// Returns a channel with the outcome of the last reload: `true` if it was refused. `None` without a
+    /// configuration file.
     pub(crate) fn reload_refused(&self) -> Option<watch::Receiver<bool>> {
         self.reloader.as_ref().map(|reloader| reloader.refused())
     }

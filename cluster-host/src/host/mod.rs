@@ -73,8 +73,9 @@ impl Host {
         self.handle.wait_up(members).await
     }
 
-    /// Stops the API, then the strategies, the connectors and the hooks. The strategies announce that the node leaves,
-    /// unless the node is a process of its own that runs on. Each part has two seconds to finish.
+    /// Stops the API, then the strategies, the connectors and the hooks. The strategies announce that the
+    /// node leaves, unless the node is a process of its own that runs on. Each part has two seconds to
+    /// finish.
     pub async fn stop(self) {
         self.stop_for(StopReason::Leave).await;
     }

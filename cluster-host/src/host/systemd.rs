@@ -1,4 +1,5 @@
-//! Sends the state of the daemon to systemd: ready, reloading, stopping, the watchdog, and one line about the cluster.
+//! Sends the state of the daemon to systemd: ready, reloading, stopping, the watchdog, and one line about the
+//! cluster.
 //!
 //! `sd_notify(3)` describes the messages. They are sent only if the service has `Type=notify`, which sets
 //! `NOTIFY_SOCKET`. If a message cannot be sent, the daemon logs this and continues.
@@ -56,7 +57,8 @@ impl SystemdNotifier {
         }
     }
 
-    /// Reports that the daemon is ready, if the controller responds. Call it after the start and after each reload.
+    /// Reports that the daemon is ready, if the controller responds. Call it after the start and after each
+    /// reload.
     pub(crate) async fn ready(&self, host: &HostHandle) {
         if self.socket.is_some() && host.is_alive().await {
             self.send(&[NotifyState::Ready, NotifyState::Status(&Self::status(host))]).await;
@@ -131,8 +133,8 @@ impl SystemdNotifier {
     }
 }
 
-/// Waits until a reload is refused after accepted ones, or accepted after refused ones. Without a configuration file,
-/// there are no reloads, and the future never completes.
+/// Waits until a reload is refused after accepted ones, or accepted after refused ones. Without a
+/// configuration file, there are no reloads, and the future never completes.
 async fn changed(refused: Option<&mut watch::Receiver<bool>>) {
     let change = async { refused?.changed().await.ok() };
     if change.await.is_none() {

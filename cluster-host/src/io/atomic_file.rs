@@ -8,8 +8,8 @@ use std::{
     path::Path,
 };
 
-/// Replaces the content of a file. If the machine crashes meanwhile, the file has either the old or the new content. A
-/// process that has the old file open can still read it.
+/// Replaces the content of a file. If the machine crashes meanwhile, the file has either the old or the new
+/// content. A process that has the old file open can still read it.
 pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result<()> {
     let mut temporary = OsString::from(path);
     temporary.push(".new");

@@ -1,7 +1,7 @@
 //! Waits for a lock, a socket or a port that the previous daemon may still hold for a moment.
 //!
-//! If the daemon is killed while it starts a command, the new process has copies of its file descriptors until it runs
-//! the command. Until then, the lock or the port is still in use.
+//! If the daemon is killed while it starts a command, the new process has copies of its file descriptors
+//! until it runs the command. Until then, the lock or the port is still in use.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Token file of the API. The file is read again when it changes. If it becomes unusable, the API accepts no token.
+//! Token file of the API. The file is read again when it changes. If it becomes unusable, the API accepts no
+//! token.
 
 use std::{
     fmt,

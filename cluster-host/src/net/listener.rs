@@ -21,7 +21,8 @@ use crate::io::retry::retry_while_busy;
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
 
-/// Address of the API: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an [`AccessConfig`].
+/// Address of the API: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an
+/// [`AccessConfig`].
 ///
 /// # Examples
 ///
@@ -184,7 +185,8 @@ impl fmt::Display for ListenAddress {
 }
 
 impl Listener {
-    /// Listens at an address that only this machine can reach. The socket file of a process that has ended is replaced.
+    /// Listens at an address that only this machine can reach. The socket file of a process that has ended is
+    /// replaced.
     ///
     /// # Errors
     /// [`ListenError`].
@@ -192,7 +194,8 @@ impl Listener {
         Self::bind_with_access(address, &AccessConfig::default())
     }
 
-    /// Listens at an address with access rules. They apply only to ports: only its owner can use a Unix socket.
+    /// Listens at an address with access rules. They apply only to ports: only its owner can use a Unix
+    /// socket.
     ///
     /// # Errors
     /// [`ListenError`].
@@ -250,8 +253,8 @@ fn bind_tcp(address: &ListenAddress, tcp: SocketAddr) -> Result<Listener, Listen
 }
 
 fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenError> {
-    // Without a lock, two daemons that start at the same time could both replace the socket file of an earlier one. If
-    // the directory cannot be locked, the daemon starts anyway.
+    // Without a lock, two daemons that start at the same time could both replace the socket file of an
+    // earlier one. If the directory cannot be locked, the daemon starts anyway.
     let directory =
         path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let directory = File::open(directory).ok();
@@ -273,7 +276,8 @@ fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenErr
     Ok(Listener { socket: ListeningSocket::Unix(listener), file, access: Access::default() })
 }
 
-/// Creates a socket that only its owner can use. No client can connect before `listen`, when the mode is already set.
+/// Creates a socket that only its owner can use. No client can connect before `listen`, when the mode is
+/// already set.
 fn listen(path: &Path) -> io::Result<UnixListener> {
     let address = SockAddr::unix(path)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;

@@ -14,8 +14,8 @@ pub struct TlsConfig {
     pub certificate: PathBuf,
     /// File with the private key, without a password. Only its owner may have access to the file.
     pub key: PathBuf,
-    /// File with CA certificates. If it is set, clients need a certificate of one of these CAs (mTLS). Otherwise they
-    /// need a token.
+    /// File with CA certificates. If it is set, clients need a certificate of one of these CAs (mTLS).
+    /// Otherwise they need a token.
     #[serde(default)]
     pub client_ca: Option<PathBuf>,
 }

@@ -4,8 +4,9 @@
 //! snapshot 7 ──► journal 7 ──► journal 8 ──► …     each starts at the revision where the previous one ends
 //! ```
 //!
-//! If no journal is damaged or missing, the epoch continues. An incomplete last line is not damage: no subscriber has
-//! seen its event. Otherwise published events are lost, and the members that can be read start a new epoch.
+//! If no journal is damaged or missing, the epoch continues. An incomplete last line is not damage: no
+//! subscriber has seen its event. Otherwise published events are lost, and the members that can be read start
+//! a new epoch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -293,7 +294,8 @@ impl StateReader<'_> {
 }
 
 impl History {
-    /// Adds the events of earlier journals, as long as no event is missing between them, up to `events_max` events.
+    /// Adds the events of earlier journals, as long as no event is missing between them, up to `events_max`
+    /// events.
     fn extend_back(mut self, earlier: BTreeMap<u64, Option<Journal>>, events_max: usize) -> Self {
         let mut first = self.generations.first_key_value().map_or(0, |(_, after)| *after);
         for (generation, journal) in earlier.into_iter().rev() {

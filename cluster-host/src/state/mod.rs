@@ -9,14 +9,15 @@
 //! lock                  locked by the one host that writes here
 //! ```
 //!
-//! **Write before publish:** with a state directory, an event is written to disk before any subscriber sees it. So each
-//! subscriber can resume after a restart, and no revision is used for two events.
+//! **Write before publish:** with a state directory, an event is written to disk before any subscriber sees
+//! it. So each subscriber can resume after a restart, and no revision is used for two events.
 //!
-//! **A failing disk removes no member:** if a write fails or takes too long, the log continues without the disk in a new
-//! epoch, and each subscriber receives a resync. When the disk works again, a new snapshot is written. A restart before
-//! that continues from the last event of the previous epoch.
+//! **A failing disk removes no member:** if a write fails or takes too long, the log continues without the
+//! disk in a new epoch, and each subscriber receives a resync. When the disk works again, a new snapshot is
+//! written. A restart before that continues from the last event of the previous epoch.
 //!
-//! Files are text. Each line has the CRC-32 of its rest, a space, and JSON in the shapes of the API: see `record`.
+//! Files are text. Each line has the CRC-32 of its rest, a space, and JSON in the shapes of the API: see
+//! `record`.
 
 mod directory;
 mod error;

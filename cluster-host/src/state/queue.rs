@@ -1,4 +1,5 @@
-//! State machine that decides what is written next, and when events are published. It does no I/O and reads no clock.
+//! State machine that decides what is written next, and when events are published. It does no I/O and reads
+//! no clock.
 //!
 //! | state | events are published | left when |
 //! |---|---|---|
@@ -130,8 +131,8 @@ impl WriteQueue {
         }
     }
 
-    /// Takes events and the snapshot after them. Without events, only the part of the snapshot that is not written
-    /// has changed.
+    /// Takes events and the snapshot after them. Without events, only the part of the snapshot that is not
+    /// written has changed.
     pub(super) fn push(&mut self, events: Vec<Event>, snapshot: Snapshot, now: Instant) -> Option<LogUpdate> {
         self.latest = snapshot.clone();
         match self.state {

@@ -5,8 +5,8 @@
 //! 7e3f09bc {"name":"a@h","self":false,"state":"up",…}
 //! ```
 //!
-//! A line is complete if it ends with a newline and its CRC-32 is correct. If a host ends while it appends a line, the file
-//! ends with the first part of this line. Any other error is damage.
+//! A line is complete if it ends with a newline and its CRC-32 is correct. If a host ends while it appends a
+//! line, the file ends with the first part of this line. Any other error is damage.
 
 use std::{borrow::Cow, collections::BTreeMap, io::Write as _, time::SystemTime};
 

@@ -63,7 +63,8 @@ struct Generation {
 }
 
 impl RestoredState {
-    /// Locks a directory, reads it, and prepares it for new events. If no epoch can continue, `new_epoch` starts.
+    /// Locks a directory, reads it, and prepares it for new events. If no epoch can continue, `new_epoch`
+    /// starts.
     pub(crate) fn open(
         path: &Path,
         key: StoreKey,
@@ -165,8 +166,8 @@ impl Store {
         self.limits
     }
 
-    /// Writes a snapshot, starts a journal after it, and removes generations that are no longer needed. After an error, the
-    /// existing files are unchanged, and no event can be appended until this succeeds.
+    /// Writes a snapshot, starts a journal after it, and removes generations that are no longer needed. After
+    /// an error, the existing files are unchanged, and no event can be appended until this succeeds.
     pub(super) fn start_generation(
         &mut self,
         epoch: Epoch,
@@ -237,7 +238,8 @@ impl Store {
         existing.iter().filter(|number| !is_used(number)).for_each(|number| self.directory.remove(*number));
     }
 
-    /// Removes generations from before the retained events. The newest two always stay, in case a snapshot is damaged.
+    /// Removes generations from before the retained events. The newest two always stay, in case a snapshot is
+    /// damaged.
     fn remove_old(&mut self) {
         let retention = u64::try_from(self.limits.retention_events_max).unwrap_or(u64::MAX);
         let oldest = self.revision.saturating_sub(retention);

@@ -1,5 +1,5 @@
-//! The tests write a generated history. Each revision has a different event, so that lost, repeated and reordered events are
-//! found.
+//! The tests write a generated history. Each revision has a different event, so that lost, repeated and
+//! reordered events are found.
 
 mod damage;
 mod failing;

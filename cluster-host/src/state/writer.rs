@@ -96,7 +96,8 @@ impl EventWriter {
         StateHealthHandle(self.disk.as_ref().map(|disk| Arc::clone(&disk.shared)))
     }
 
-    /// Publishes events and the snapshot after them. Without events, only the topologies of the snapshot count.
+    /// Publishes events and the snapshot after them. Without events, only the topologies of the snapshot
+    /// count.
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
         if events.is_empty() && self.latest.topologies == snapshot.topologies {
             return;
@@ -164,8 +165,8 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the queue, updates the log, and wakes the thread. The lock keeps the updates in order. Only wakers of the
-    /// log run under it, which do not take it.
+    /// Changes the queue, updates the log, and wakes the thread. The lock keeps the updates in order. Only
+    /// wakers of the log run under it, which do not take it.
     fn update(&self, change: impl FnOnce(&mut WriteQueue, Instant) -> Option<LogUpdate>) {
         let mut queue = self.lock();
         match change(&mut queue, clock::now().instant) {

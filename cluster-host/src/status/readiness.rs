@@ -1,7 +1,7 @@
 //! Readiness of the host, for load balancers and rollouts.
 //!
-//! By default a host that was ready once stays ready ([`ReadyConfig::once`]): otherwise the loss of one node could take
-//! all other nodes out of service.
+//! By default a host that was ready once stays ready ([`ReadyConfig::once`]): otherwise the loss of one node
+//! could take all other nodes out of service.
 
 use std::{
     fmt,
@@ -70,7 +70,8 @@ impl fmt::Display for Ready {
 }
 
 impl Readiness {
-    /// Applies the conditions of a configuration. If they are the same as before, a host that was ready stays ready.
+    /// Applies the conditions of a configuration. If they are the same as before, a host that was ready stays
+    /// ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
         let has_node = config.node.is_some() || expects_node;
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,8 +84,8 @@ impl Readiness {
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // After a restart of the host or of a connector, the state of a connection can be unknown. A member with such a
-        // connection does not make the host ready. A host that was ready before stays ready.
+        // After a restart of the host or of a connector, the state of a connection can be unknown. A member
+        // with such a connection does not make the host ready. A host that was ready before stays ready.
         let counts =
             |member: &Member| member.state == MemberState::Up && (state.reached || is_certain(member));
         let members_up = inputs.snapshot.members.values().filter(|member| counts(member)).count();
@@ -141,7 +142,8 @@ impl ReadyConfig {
     fn awaits(&self, topology: &Topology, is_starting: bool) -> bool {
         let is_required = match &self.topologies {
             None => is_starting,
-            // A strategy that only reports changes may never report that its nodes are known. Any report is enough later.
+            // A strategy that only reports changes may never report that its nodes are known. Any report is
+            // enough later.
             Some(named) => named.contains(&topology.name) && (is_starting || topology.last_success.is_none()),
         };
         is_required && !topology.status.answered

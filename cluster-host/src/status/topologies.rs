@@ -1,5 +1,5 @@
-//! Status that the API shows in addition to the membership: strategy, connector and counters of each topology, the name
-//! of the local node, and the hooks.
+//! Status that the API shows in addition to the membership: strategy, connector and counters of each
+//! topology, the name of the local node, and the hooks.
 
 use std::{
     collections::BTreeMap,
@@ -83,8 +83,8 @@ impl HostStatus {
         });
     }
 
-    /// Records the health that its strategy reports. A repeated report counts once, because it comes with each change
-    /// of a counter.
+    /// Records the health that its strategy reports. A repeated report counts once, because it comes with
+    /// each change of a counter.
     pub(crate) fn record_health(&self, topology: &TopologyName, health: Health, reason: Option<&Reason>) {
         self.with(topology, |entry| {
             if entry

@@ -15,11 +15,11 @@ use crate::isolation::Variables;
 /// Limit of the output of the `list` command.
 const LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Runs commands that connect and disconnect nodes. A command that returns an exit code other than 0 has failed, and
-/// its last lines on standard error are the reason.
+/// Runs commands that connect and disconnect nodes. A command that returns an exit code other than 0 has
+/// failed, and its last lines on standard error are the reason.
 ///
-/// The name of the node is the last argument. If `opts.deadline` is over, the command is killed, with all processes
-/// that it started. No shell is involved: to use pipes, write `["sh", "-c", "…", "sh"]`.
+/// The name of the node is the last argument. If `opts.deadline` is over, the command is killed, with all
+/// processes that it started. No shell is involved: to use pipes, write `["sh", "-c", "…", "sh"]`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExecConfig {
@@ -132,8 +132,8 @@ impl ExecConfig {
     }
 }
 
-/// Parses one name in each line. An invalid line is an error, because without its name a connection would count as
-/// lost.
+/// Parses one name in each line. An invalid line is an error, because without its name a connection would
+/// count as lost.
 fn parse_names(output: &[u8]) -> Result<Vec<NodeName>> {
     let text = str::from_utf8(output).context("not UTF-8")?;
     let lines = text.lines().enumerate().map(|(index, line)| (index, line.trim()));

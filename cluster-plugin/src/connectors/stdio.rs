@@ -1,7 +1,7 @@
 //! The connector `stdio`: the process that started `cluster-host run --stdio` connects the nodes.
 //!
-//! Requests are lines of JSON on standard output. A process has only one standard input, so `cluster-host` reads it and calls
-//! [`handle_result`] and [`handle_connection`].
+//! Requests are lines of JSON on standard output. A process has only one standard input, so `cluster-host`
+//! reads it and calls [`handle_result`] and [`handle_connection`].
 
 use std::{
     collections::{HashMap, HashSet},
@@ -41,14 +41,16 @@ struct Pending {
     lost: HashSet<NodeName>,
 }
 
-/// Ends the request with this number when it is dropped. Without a result, the parent process receives `cancel`.
+/// Ends the request with this number when it is dropped. Without a result, the parent process receives
+/// `cancel`.
 struct RequestGuard(u64);
 
 /// The process that started `cluster-host run --stdio` connects the nodes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StdioConfig {
-    /// Text that each request of the topology contains. The parent process can then connect its nodes in another way.
+    /// Text that each request of the topology contains. The parent process can then connect its nodes in
+    /// another way.
     label: Option<String>,
 }
 

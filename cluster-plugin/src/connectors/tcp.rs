@@ -1,7 +1,8 @@
 //! The connector `tcp`: a node is connected while its port accepts connections.
 //!
-//! By default, each connection is closed immediately, as in the TCP checks of Consul and Kubernetes. With `hold`, one
-//! connection stays open, and ends when the other side closes it or does not answer keepalives. Nothing is ever sent.
+//! By default, each connection is closed immediately, as in the TCP checks of Consul and Kubernetes. With
+//! `hold`, one connection stays open, and ends when the other side closes it or does not answer keepalives.
+//! Nothing is ever sent.
 
 use std::{
     cell::RefCell,
@@ -33,11 +34,11 @@ use crate::platform;
 const ADDRESSES_MAX: usize = 8;
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 512;
-/// Time between unanswered keepalives, the shortest that the kernel allows. At 10 % loss, three keepalives in 10 s lost
-/// 74 of 1,000 connections in a minute, and this interval lost none.
+/// Time between unanswered keepalives, the shortest that the kernel allows. At 10 % loss, three keepalives in
+/// 10 s lost 74 of 1,000 connections in a minute, and this interval lost none.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limit of a repeated short connection. Linux sends a second SYN after 1 s, and waits longer for later ones, so
-/// new attempts lose less time to lost packets.
+/// Time limit of a repeated short connection. Linux sends a second SYN after 1 s, and waits longer for later
+/// ones, so new attempts lose less time to lost packets.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The kernel measures keepalives in whole seconds.
 const DEAD_AFTER_MIN: Duration = Duration::from_secs(1);
@@ -50,15 +51,17 @@ const DEAD_AFTER_MAX: Duration = Duration::from_secs(32_767);
 pub struct TcpConfig {
     /// Port on which each node listens. A port in an address of a node takes precedence.
     port: u16,
-    /// Whether to keep one connection open, instead of repeating short ones. Then the end of a process is noticed
-    /// immediately. Use it only for a port that is made for it: HTTP servers close idle connections, or use a thread for
-    /// each.
+    /// Whether to keep one connection open, instead of repeating short ones. Then the end of a process is
+    /// noticed immediately. Use it only for a port that is made for it: HTTP servers close idle connections,
+    /// or use a thread for each.
     #[serde(default)]
     hold: bool,
-    /// Time between two short connections. Each service receives one from each other node in this time. Default: "2s".
+    /// Time between two short connections. Each service receives one from each other node in this time.
+    /// Default: "2s".
     #[serde(default)]
     interval: Option<ConfigDuration>,
-    /// Time without any answer after which a node counts as disconnected. A refused connection counts immediately.
+    /// Time without any answer after which a node counts as disconnected. A refused connection counts
+    /// immediately.
     #[serde(default = "default_dead_after")]
     dead_after: ConfigDuration,
     /// Time limit for connecting to each address of a node.
@@ -312,8 +315,8 @@ fn endpoint(text: &str, port: u16) -> Endpoint<'_> {
     }
 }
 
-/// Whether the connection ends where it starts. The kernel can choose the port of the service for the local end, if no
-/// process listens there.
+/// Whether the connection ends where it starts. The kernel can choose the port of the service for the local
+/// end, if no process listens there.
 fn is_to_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(peer)) if local == peer)
 }

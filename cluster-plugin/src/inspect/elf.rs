@@ -1,7 +1,7 @@
 //! Reads the handshake from an ELF file, and checks that the dynamic loader can load the file safely.
 //!
-//! The dynamic loader does not check files. If a file is cut off, the process ends with SIGBUS when it reads a page
-//! beyond the end. Therefore everything that the loader reads is checked here to be inside the file.
+//! The dynamic loader does not check files. If a file is cut off, the process ends with SIGBUS when it reads
+//! a page beyond the end. Therefore everything that the loader reads is checked here to be inside the file.
 
 mod contents;
 
@@ -173,7 +173,8 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         Ok(())
     }
 
-    /// Checks that the sections are inside the file. The last section is at the end, so this detects every truncation.
+    /// Checks that the sections are inside the file. The last section is at the end, so this detects every
+    /// truncation.
     fn check_sections(&self) -> Result<(), RejectReason> {
         for section in self.sections.iter() {
             if let Some((start, size)) = section.file_range(self.endian) {

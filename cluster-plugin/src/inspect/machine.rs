@@ -29,8 +29,8 @@ pub(super) fn glibc() -> Option<GlibcVersion> {
     })
 }
 
-/// Returns the names of the processor features in `needed` that this machine does not have. Bit N of `needed` stands
-/// for the feature with index N in [`CPU_FEATURES`].
+/// Returns the names of the processor features in `needed` that this machine does not have. Bit N of `needed`
+/// stands for the feature with index N in [`CPU_FEATURES`].
 pub(super) fn missing_cpu_features(needed: u64) -> Vec<&'static str> {
     let is_missing = |bit: usize, name| needed & (1 << bit) != 0 && !has_cpu_feature(name);
     let known = CPU_FEATURES.iter().enumerate();

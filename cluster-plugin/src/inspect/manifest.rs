@@ -124,8 +124,8 @@ impl fmt::Display for ExportId {
     }
 }
 
-/// Reads a string that is padded with NUL bytes. Control characters are not allowed, because the string is shown on
-/// terminals.
+/// Reads a string that is padded with NUL bytes. Control characters are not allowed, because the string is
+/// shown on terminals.
 fn string(what: &str, padded: &[u8]) -> Result<String, RejectReason> {
     let end = padded.iter().position(|byte| *byte == 0).unwrap_or(padded.len());
     let (text, padding) = padded.split_at_checked(end).unwrap_or((padded, &[]));

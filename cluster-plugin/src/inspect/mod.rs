@@ -180,7 +180,8 @@ impl ProtectedDirectory {
         Ok((file, plugin))
     }
 
-    /// Checks a copy of the file that no process can change. The position of the returned copy is its beginning.
+    /// Checks a copy of the file that no process can change. The position of the returned copy is its
+    /// beginning.
     pub(crate) fn inspect_sealed_copy(&self, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
         let copy = platform::sealed_copy(&self.open_file(path)?, PLUGIN_BYTES_MAX + 1);
         let mut copy = copy.map_err(RejectReason::NoSealedCopy)?;

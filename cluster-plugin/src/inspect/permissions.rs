@@ -47,8 +47,8 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     Ok(())
 }
 
-/// Checks a directory and all directories above. Returns the path without symbolic links: only root and the daemon's
-/// user can make it lead to another place.
+/// Checks a directory and all directories above. Returns the path without symbolic links: only root and the
+/// daemon's user can make it lead to another place.
 pub(super) fn check_directory(directory: &Path) -> Result<PathBuf, RejectReason> {
     let resolved = directory.canonicalize().map_err(RejectReason::Unreadable)?;
     let euid = geteuid().as_raw();
@@ -79,9 +79,9 @@ fn check_ancestor(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Resul
 
 /// Whether the daemon's user is the only member of the group.
 ///
-/// Several distributions create a group with the same ID for each user, and set the umask 002. Everything in a home
-/// directory is then group-writable. The IDs are compared outside of the user namespace, because inside each user can
-/// be root.
+/// Several distributions create a group with the same ID for each user, and set the umask 002. Everything in
+/// a home directory is then group-writable. The IDs are compared outside of the user namespace, because
+/// inside each user can be root.
 fn is_private_group(metadata: &fs::Metadata, euid: u32) -> bool {
     let outside = |map: &str, id: u32| fs::read_to_string(map).ok().and_then(|map| id_outside(&map, id));
     metadata.uid() == euid
@@ -102,8 +102,8 @@ fn is_root_outside_namespace() -> bool {
     })
 }
 
-/// Translates the ID of a user or group to its ID outside of the user namespace. Each line of `map` has the first ID
-/// inside, the first ID outside, and the number of IDs.
+/// Translates the ID of a user or group to its ID outside of the user namespace. Each line of `map` has the
+/// first ID inside, the first ID outside, and the number of IDs.
 fn id_outside(map: &str, id: u32) -> Option<u64> {
     map.lines().find_map(|line| {
         let mut numbers = line.split_whitespace().map(str::parse::<u64>);

@@ -50,7 +50,8 @@ fn replaced(plugin: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
     replaced
 }
 
-/// Returns the plugin with another tag in its dynamic table. The replaced entry is only a hint for the loader.
+/// Returns the plugin with another tag in its dynamic table. The replaced entry is only a hint for the
+/// loader.
 fn with_dynamic_tag(plugin: &[u8], tag: u64) -> Vec<u8> {
     const DT_RELACOUNT: u64 = 0x6fff_fff9;
     let relacount = DT_RELACOUNT.to_le_bytes();
@@ -294,7 +295,8 @@ fn survives_wrong_bits() {
     });
 }
 
-/// Returns the plugin with only one visible relocation. Reading all of them in each round would take too long.
+/// Returns the plugin with only one visible relocation. Reading all of them in each round would take too
+/// long.
 fn with_one_relocation(plugin: &[u8]) -> Vec<u8> {
     const SECTION_BYTES: usize = size_of::<elf::SectionHeader64<NativeEndian>>();
     const OFFSET_OF_SIZE: usize = 32;

@@ -15,7 +15,8 @@ pub(crate) const HAS_SANDBOX: bool = false;
 pub(crate) const LOADS_DESCRIPTORS: bool = false;
 pub(crate) const DESCRIPTORS: &str = "/dev/fd";
 pub(crate) const RTLD_NODELETE: i32 = 0x80;
-/// The group `admin`. It can write to `/Applications` and to the directories of Homebrew, such as `/usr/local/lib`.
+/// The group `admin`. It can write to `/Applications` and to the directories of Homebrew, such as
+/// `/usr/local/lib`.
 pub(crate) const ADMIN_GROUP: Option<u32> = Some(80);
 pub(crate) const SEALED_COPY_PLACE: &str = "a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory with free space";

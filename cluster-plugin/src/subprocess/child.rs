@@ -64,8 +64,8 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
     let mut socket = inherited_fds::take_socket()?;
     let mut frames = FrameReader::new(TO_PLUGIN_BYTES_MAX);
     let (init, file) = receive_init(&socket, &mut frames)?;
-    // All processes of a plugin get the same open file, which has only one position. The received descriptor is closed
-    // here, so no command of the plugin inherits it.
+    // All processes of a plugin get the same open file, which has only one position. The received descriptor
+    // is closed here, so no command of the plugin inherits it.
     let file = file.map(|file| platform::reopen(&file)).transpose()?;
     sandbox::enter(&init, file.as_ref())?;
     let watched = socket.try_clone()?;
@@ -137,8 +137,8 @@ fn load(
     }
 }
 
-/// Ends this process when `cluster-host` closes the socket or ends. This has a thread of its own, because the main
-/// thread can be blocked by the plugin.
+/// Ends this process when `cluster-host` closes the socket or ends. This has a thread of its own, because the
+/// main thread can be blocked by the plugin.
 fn exit_with_host(socket: &UnixStream) {
     platform::wait_until_closed(socket);
     exit();

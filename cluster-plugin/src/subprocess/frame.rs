@@ -1,4 +1,5 @@
-//! Frames: the length of a message in four bytes (little-endian), then the message in the format of `postcard`.
+//! Frames: the length of a message in four bytes (little-endian), then the message in the format of
+//! `postcard`.
 
 use std::ops::Range;
 
@@ -38,8 +39,8 @@ impl FrameReader {
         Self { buffer: Vec::new(), start: 0, message_bytes_max }
     }
 
-    /// Returns the buffer to which received bytes must be appended. It grows with the received bytes, not with the
-    /// announced length.
+    /// Returns the buffer to which received bytes must be appended. It grows with the received bytes, not
+    /// with the announced length.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         self.buffer.drain(..self.start);
         self.start = 0;

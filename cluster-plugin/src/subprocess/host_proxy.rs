@@ -76,8 +76,8 @@ impl HostProxy {
         results.recv().unwrap_or(Code::STOPPING)
     }
 
-    /// Waits while the socket is full. Errors are ignored: if `cluster-host` has ended, another thread ends this
-    /// process.
+    /// Waits while the socket is full. Errors are ignored: if `cluster-host` has ended, another thread ends
+    /// this process.
     fn send(&self, message: &ToHost<'_>) {
         lock(&self.writer).send(message).unwrap_or_default();
     }

@@ -1,7 +1,7 @@
 //! Cleans up the file descriptors of a new plugin process.
 //!
-//! The process gets its socket as standard input, and a pipe as standard output and standard error. It can inherit
-//! other descriptors if a library in `cluster-host` opened them without `O_CLOEXEC`.
+//! The process gets its socket as standard input, and a pipe as standard output and standard error. It can
+//! inherit other descriptors if a library in `cluster-host` opened them without `O_CLOEXEC`.
 
 #![allow(unsafe_code, reason = "inherited descriptors are only known by their numbers")]
 
@@ -20,8 +20,8 @@ use crate::platform::DESCRIPTORS;
 /// The descriptor of the socket after [`take_socket`]. Plugins do not use it by accident.
 const SOCKET: RawFd = 3;
 
-/// Closes all descriptors except standard input, output and error. Then moves the socket away from standard input,
-/// which becomes `/dev/null`. Call this first, while there is only one thread.
+/// Closes all descriptors except standard input, output and error. Then moves the socket away from standard
+/// input, which becomes `/dev/null`. Call this first, while there is only one thread.
 pub(super) fn take_socket() -> io::Result<UnixStream> {
     let mut inherited = Vec::new();
     for entry in fs::read_dir(DESCRIPTORS)? {
@@ -29,10 +29,11 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
         inherited.extend(number.filter(|number| *number >= SOCKET));
     }
     for number in inherited {
-        // The descriptor of the directory itself is in the list, and is already closed. For it, macOS returns an error.
+        // The descriptor of the directory itself is in the list, and is already closed. For it, macOS returns
+        // an error.
         if fs::exists(format!("{DESCRIPTORS}/{number}")).unwrap_or(false) {
-            // SAFETY: the descriptor is open, and no code of this process uses it, because the process has only just
-            // started.
+            // SAFETY: the descriptor is open, and no code of this process uses it, because the process has
+            // only just started.
             drop(unsafe { OwnedFd::from_raw_fd(number) });
         }
     }

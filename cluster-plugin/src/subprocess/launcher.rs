@@ -86,10 +86,11 @@ impl Launcher {
         Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, config_files, process })
     }
 
-    /// Prepares a process. Returns its command, and the socket to it, which already contains the first message.
+    /// Prepares a process. Returns its command, and the socket to it, which already contains the first
+    /// message.
     ///
-    /// The command owns the other end of the socket. Drop the command after the start: only then the end of the process
-    /// closes the socket.
+    /// The command owns the other end of the socket. Drop the command after the start: only then the end of
+    /// the process closes the socket.
     fn command(&self, label: &str) -> io::Result<(Command, UnixStream)> {
         let (ours, theirs) = UnixStream::pair()?;
         let environment = self.process.environment().variables();
@@ -182,7 +183,8 @@ impl Plugin for Launcher {
     }
 }
 
-/// Returns the strings that are paths of files. Relative paths start at the working directory, as for the plugin.
+/// Returns the strings that are paths of files. Relative paths start at the working directory, as for the
+/// plugin.
 ///
 /// The directory of a symbolic link is returned too, because Kubernetes replaces the targets of such links.
 fn existing_files<'a>(strings: impl Iterator<Item = &'a str>) -> Vec<PathBuf> {

@@ -1,7 +1,7 @@
 //! Messages between `cluster-host` and a plugin process.
 //!
-//! Both sides are the same program, so the messages have no version. Configs and the local node are JSON, as everywhere
-//! at the boundary of a plugin.
+//! Both sides are the same program, so the messages have no version. Configs and the local node are JSON, as
+//! everywhere at the boundary of a plugin.
 
 use std::{path::PathBuf, time::Duration};
 

@@ -8,10 +8,10 @@
 //! ```
 //!
 //! The program is started with a hidden argument, a clean environment and one end of a socket pair. The first
-//! message has the open plugin file attached. The process drops its rights, and only then loads the plugin, with the
-//! same loader as `cluster-host`. From then on, each call between plugin and host is one message (`message.rs`), so
-//! plugins and the controller notice no difference. Each instance has a process of its own. So has each request without
-//! an instance, such as the validation of a config.
+//! message has the open plugin file attached. The process drops its rights, and only then loads the plugin,
+//! with the same loader as `cluster-host`. From then on, each call between plugin and host is one message
+//! (`message.rs`), so plugins and the controller notice no difference. Each instance has a process of its
+//! own. So has each request without an instance, such as the validation of a config.
 //!
 //! **This isolates faults and is not a security boundary**: see `docs/plugins/isolation.md`.
 
@@ -52,11 +52,11 @@ use crate::{
 /// The first argument of a plugin process.
 const ARGUMENT: &str = "__plugin-process";
 
-/// Runs a plugin until `cluster-host` stops it, if this process was started as a plugin process. Returns `None`
-/// otherwise.
+/// Runs a plugin until `cluster-host` stops it, if this process was started as a plugin process. Returns
+/// `None` otherwise.
 ///
-/// Call this function at the beginning of `main`, before any thread is started and any file is opened. `builtins` are
-/// the plugins that are linked into this program.
+/// Call this function at the beginning of `main`, before any thread is started and any file is opened.
+/// `builtins` are the plugins that are linked into this program.
 ///
 /// # Examples
 ///

@@ -15,7 +15,8 @@ pub(super) fn enter(init: &Init, plugin: Option<&File>) -> io::Result<()> {
     limit(Resource::Core, 0)?;
     limit(Resource::Nofile, FILES_MAX)?;
     if platform::HAS_SANDBOX {
-        // The address space is not limited, because glibc reserves 64 MiB of it for each thread and uses little.
+        // The address space is not limited, because glibc reserves 64 MiB of it for each thread and uses
+        // little.
         limit(Resource::Data, init.memory_bytes_max)?;
     }
     platform::confine(&init.read, &init.write, plugin)

@@ -23,8 +23,8 @@ use super::{
     process_group::ProcessGroup,
 };
 
-/// Limit of the bytes that wait to be written. Above it, the session accepts no messages, and reads no messages that
-/// could need a response.
+/// Limit of the bytes that wait to be written. Above it, the session accepts no messages, and reads no
+/// messages that could need a response.
 const OUTGOING_BYTES_MAX: usize = 1024 * 1024;
 /// Reads before the process counts as hung. Each reads 16 KiB, and a socket holds about 208 KiB.
 const LATE_READS_MAX: u32 = 64;

@@ -12,8 +12,8 @@
 //! exports = ["strategy ec2"]
 //! ```
 //!
-//! Several versions of a plugin, and its files for several targets, can be listed at the same time. The newest version
-//! of a plugin is its first entry.
+//! Several versions of a plugin, and its files for several targets, can be listed at the same time. The
+//! newest version of a plugin is its first entry.
 
 use std::{
     fs::File,
@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::inspect::{ContentHash, InspectedPlugin};
 
-/// The only supported format. Other formats are an error, because a part that is not understood could forbid a plugin.
+/// The only supported format. Other formats are an error, because a part that is not understood could forbid
+/// a plugin.
 const FORMAT: u32 = 1;
 /// Limit of the size of a lock file.
 const LOCK_BYTES_MAX: u64 = 1024 * 1024;

@@ -89,8 +89,8 @@ impl TrustPolicy {
             return Ok(TrustLevel::Locked { signed_by: self.lock_signed_by.clone() });
         }
         let keys = &self.config.trusted_keys;
-        // Signatures never expire. Therefore a signature does not allow an old version of a plugin that the lock file
-        // lists.
+        // Signatures never expire. Therefore a signature does not allow an old version of a plugin that the
+        // lock file lists.
         if keys.is_empty() || entries().next().is_some() {
             return Err(RejectReason::NotApproved { command: self.lock_command(&plugin.path) });
         }
@@ -113,8 +113,8 @@ impl TrustPolicy {
     }
 }
 
-/// Reads a lock file without a signature. Like a plugin file, it must be protected from other users. A symbolic link is
-/// followed first, because Kubernetes mounts files as links.
+/// Reads a lock file without a signature. Like a plugin file, it must be protected from other users. A
+/// symbolic link is followed first, because Kubernetes mounts files as links.
 fn protected_lock_file(path: &Path) -> Result<LockFile, TrustError> {
     let rejected = |reason| RejectedPlugin { path: path.to_owned(), reason };
     let resolved = path.canonicalize().map_err(|error| unreadable(path, error))?;
@@ -124,7 +124,8 @@ fn protected_lock_file(path: &Path) -> Result<LockFile, TrustError> {
     Ok(LockFile::parse(&text, path)?)
 }
 
-/// Reads a signed lock file, and returns the key that signed it. Other users may be able to write to this file.
+/// Reads a signed lock file, and returns the key that signed it. Other users may be able to write to this
+/// file.
 fn signed_lock_file(path: &Path, keys: &[TrustedKey]) -> Result<(LockFile, Option<String>), TrustError> {
     // With this flag, opening a FIFO does not wait for a writer.
     let nonblocking = i32::try_from(OFlags::NONBLOCK.bits()).unwrap_or_default();

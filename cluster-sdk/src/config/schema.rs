@@ -61,8 +61,8 @@ impl<'a> SchemaNode<'a> {
         properties.map(move |(key, schema)| (key.as_str(), self.enter(schema)))
     }
 
-    /// Returns the subschemas that apply to the same value: the target of a `$ref` in the same schema, and the
-    /// items of `anyOf`, `oneOf` and `allOf`.
+    /// Returns the subschemas that apply to the same value: the target of a `$ref` in the same schema, and
+    /// the items of `anyOf`, `oneOf` and `allOf`.
     #[must_use]
     pub fn branches(self) -> Vec<Self> {
         let target =
@@ -111,7 +111,8 @@ impl<'a> Subschemas<'a> {
         self.0.iter().flat_map(|schema| schema.properties()).map(|(key, _)| key).collect()
     }
 
-    /// Returns the first line of the documentation of the field, without a sentence that continues in the next line.
+    /// Returns the first line of the documentation of the field, without a sentence that continues in the
+    /// next line.
     pub(super) fn description(&self) -> Option<&'a str> {
         let text = self.0.first()?.get("description")?.as_str()?;
         let line = text.lines().next().filter(|line| !line.is_empty())?;

@@ -8,8 +8,8 @@
 //!  time     poll_timeout when to call both again
 //! ```
 //!
-//! The nodes of each list are reported with a time to live, so the membership decides when a node is silent. In an
-//! outage, the reports have no time to live: no node can renew its entry, and so no node is silent.
+//! The nodes of each list are reported with a time to live, so the membership decides when a node is silent.
+//! In an outage, the reports have no time to live: no node can renew its entry, and so no node is silent.
 
 #[cfg(test)]
 mod tests;
@@ -31,8 +31,8 @@ pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Time between two lists that notifications cause.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of lists in [`BURST_PERIOD`] that notifications cause. When hundreds of nodes start at the same time, each
-/// would read the list for each other.
+/// Maximum number of lists in [`BURST_PERIOD`] that notifications cause. When hundreds of nodes start at the
+/// same time, each would read the list for each other.
 const BURST_LISTS_MAX: u32 = 10;
 const BURST_PERIOD: Duration = Duration::from_secs(1);
 
@@ -126,7 +126,8 @@ impl Protocol {
         self.failures == 0 && self.health != Health::Starting
     }
 
-    /// Returns the name of the local node and the incarnation of its entry, if a later start has written that entry.
+    /// Returns the name of the local node and the incarnation of its entry, if a later start has written that
+    /// entry.
     pub(super) fn rival(&self) -> Option<(&NodeName, u64)> {
         self.local.as_ref().map(Node::name).zip(self.rival)
     }
@@ -180,8 +181,8 @@ impl Protocol {
 
     /// Handles a failed operation, or the loss of the connection. `random` is between 0 and 1, as everywhere.
     ///
-    /// Returns whether the store has an outage. A single failure is none, unless it is a time-out: servers and proxies
-    /// close idle connections.
+    /// Returns whether the store has an outage. A single failure is none, unless it is a time-out: servers
+    /// and proxies close idle connections.
     pub(super) fn handle_failure(&mut self, is_timeout: bool, now: Instant, random: f64) -> bool {
         let is_outage = is_timeout || !self.works();
         self.failures = self.failures.saturating_add(1);
@@ -274,7 +275,8 @@ impl Protocol {
             if is_changed {
                 self.solicitations.handle_change(&node, self.local.as_ref());
             }
-            // Without an own entry there is no request. Nodes of libcluster have no incarnation, and do not answer.
+            // Without an own entry there is no request. Nodes of libcluster have no incarnation, and do not
+            // answer.
             let can_answer = self.local.is_some() && node.incarnation().is_some();
             if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
@@ -288,9 +290,11 @@ impl Protocol {
         (living, left)
     }
 
-    /// Returns the time to live of a report: the time from the last heartbeat of a node until the node is silent.
+    /// Returns the time to live of a report: the time from the last heartbeat of a node until the node is
+    /// silent.
     ///
-    /// A node is reported until its entry expires. So if an entry is missing, its part of that time is already over.
+    /// A node is reported until its entry expires. So if an entry is missing, its part of that time is
+    /// already over.
     fn ttl(&self, now: Instant) -> Option<Duration> {
         let has_missing = self.peers.values().any(|(node, at)| !node.has_left() && *at < now);
         let ttl = if has_missing { self.grace_period() } else { self.entry_ttl() + self.grace_period() };
@@ -359,13 +363,14 @@ impl Protocol {
         self.interval * INTERVALS_MAX
     }
 
-    /// Returns the time for which a node may be missing from the lists: enough for an operation that hangs, and for
-    /// the next attempt.
+    /// Returns the time for which a node may be missing from the lists: enough for an operation that hangs,
+    /// and for the next attempt.
     fn grace_period(&self) -> Duration {
         OPERATION_TIMEOUT + self.interval * INTERVALS_MAX
     }
 
-    /// Returns an interval that is up to a fifth shorter, so that nodes do not use the store at the same time.
+    /// Returns an interval that is up to a fifth shorter, so that nodes do not use the store at the same
+    /// time.
     fn vary(&self, random: f64) -> Duration {
         self.interval.mul_f64(0.8 + 0.2 * random.clamp(0.0, 1.0))
     }

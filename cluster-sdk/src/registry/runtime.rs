@@ -228,8 +228,8 @@ fn now() -> std::time::Instant {
     Instant::now().into_std()
 }
 
-/// Returns the valid nodes of a list, and why the other entries are skipped. The daemon refuses a complete report if
-/// one of its nodes is invalid.
+/// Returns the valid nodes of a list, and why the other entries are skipped. The daemon refuses a complete
+/// report if one of its nodes is invalid.
 fn valid_nodes(entries: Vec<Result<Node>>) -> (Vec<Node>, Option<Reason>) {
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
     for entry in entries {

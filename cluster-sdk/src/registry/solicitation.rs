@@ -1,8 +1,8 @@
 //! Requests for a heartbeat, through the entries of a store.
 //!
-//! The entry of a crashed node stays until it expires, and a renewal does not change an entry. So a list does not show
-//! that a lost node still runs. A node that has lost another one names it in an attribute of its own entry. The other
-//! node then changes its entry, and only that change allows an attempt to connect.
+//! The entry of a crashed node stays until it expires, and a renewal does not change an entry. So a list does
+//! not show that a lost node still runs. A node that has lost another one names it in an attribute of its own
+//! entry. The other node then changes its entry, and only that change allows an attempt to connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use cluster_core::{NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node};
 
 /// Key of the attribute. Its first line is a counter, and each further line is the name of a lost node.
 const ATTRIBUTE: &str = "cluster-host.solicits";
-/// Maximum number of names in the attribute. If more connections are lost, the other ends change their entries anyway.
+/// Maximum number of names in the attribute. If more connections are lost, the other ends change their
+/// entries anyway.
 const NAMES_MAX: usize = 4;
 
 #[derive(Debug, Default)]
@@ -19,8 +20,8 @@ pub(super) struct Solicitations {
     count: u64,
     /// Value of `count` at the last call of [`Solicitations::take_change`].
     taken: u64,
-    /// Names in [`LocalNode::solicited`](crate::LocalNode::solicited), each with whether its entry has changed since
-    /// the request.
+    /// Names in [`LocalNode::solicited`](crate::LocalNode::solicited), each with whether its entry has
+    /// changed since the request.
     is_answered: BTreeMap<String, bool>,
 }
 
@@ -58,8 +59,8 @@ impl Solicitations {
         self.is_answered.get(name) == Some(&false)
     }
 
-    /// Returns the entry of the local node. Without room for the attribute, lost nodes are connected again after their
-    /// time to live.
+    /// Returns the entry of the local node. Without room for the attribute, lost nodes are connected again
+    /// after their time to live.
     pub(super) fn entry(&self, local: &Node) -> Node {
         let names = self.is_answered.keys().filter(|name| self.is_unanswered(name)).take(NAMES_MAX);
         let value = names.fold(self.count.to_string(), |value, name| value + "\n" + name);

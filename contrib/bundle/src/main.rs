@@ -1,7 +1,7 @@
 //! `cluster-host` with the plugins of its repository in one program, except `strategy-ec2`.
 //!
-//! The package for Elixir and Erlang uses this program, because `cluster-host` loads only files of its own user or of
-//! root. The files of an Elixir release can belong to another user.
+//! The package for Elixir and Erlang uses this program, because `cluster-host` loads only files of its own
+//! user or of root. The files of an Elixir release can belong to another user.
 
 #![forbid(unsafe_code)]
 

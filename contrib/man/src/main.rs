@@ -1,7 +1,7 @@
 //! Writes the manual pages of `cluster-host` to a directory, one for each command.
 //!
-//! The pages are generated from the definition of the command line. This is a separate program, because the generator
-//! would make `cluster-host` five percent larger.
+//! The pages are generated from the definition of the command line. This is a separate program, because the
+//! generator would make `cluster-host` five percent larger.
 
 use std::{
     fs::File,

@@ -20,7 +20,8 @@ use crate::{
     poll::{FetchError, report},
 };
 
-/// Time without writes after which a file that is modified in place is read. An incomplete list would be wrong.
+/// Time without writes after which a file that is modified in place is read. An incomplete list would be
+/// wrong.
 const QUIET_PERIOD: Duration = Duration::from_millis(200);
 /// Number of such times after which the file is read even if the writes continue.
 const QUIET_PERIODS_MAX: u32 = 25;
@@ -34,16 +35,16 @@ const FILE_BYTES_LIMIT_MAX: u64 = 1 << 30;
 pub struct File;
 
 parser_options! {
-    /// Options of the `file` strategy, which reads the nodes from a file, as JSON or one name per line. The file is
-    /// watched, and changes take effect immediately. If the file is missing or invalid, the known nodes stay and the
-    /// topology is degraded. To change the file, write a new one next to it and rename it. A file that is modified in
-    /// place can be read while it is incomplete.
+    /// Options of the `file` strategy, which reads the nodes from a file, as JSON or one name per line. The
+    /// file is watched, and changes take effect immediately. If the file is missing or invalid, the known
+    /// nodes stay and the topology is degraded. To change the file, write a new one next to it and rename it.
+    /// A file that is modified in place can be read while it is incomplete.
     pub struct FileConfig {
-        /// Absolute path of the file, for example "/etc/cluster/nodes". Required. Symbolic links are followed and
-        /// watched, as in a mounted `ConfigMap`.
+        /// Absolute path of the file, for example "/etc/cluster/nodes". Required. Symbolic links are followed
+        /// and watched, as in a mounted `ConfigMap`.
         pub path: PathBuf,
-        /// Time between two additional checks of the file. They are necessary on network file systems, which do not
-        /// report changes by other machines. Default "30s".
+        /// Time between two additional checks of the file. They are necessary on network file systems, which
+        /// do not report changes by other machines. Default "30s".
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Maximum size of the file in bytes. Default 16 MiB.
@@ -100,7 +101,8 @@ impl WatchedFile {
     async fn run(&self, mapping: &Mapping, ctx: &Context) -> Result<()> {
         let mut is_watched = true;
         loop {
-            // The watch is created before each read: the path may contain new links, and no later change is missed.
+            // The watch is created before each read: the path may contain new links, and no later change is
+            // missed.
             let path = self.path.clone();
             let watcher = spawn_blocking(move || FileWatcher::new([path])).await?;
             if std::mem::replace(&mut is_watched, watcher.is_ok())
@@ -122,8 +124,8 @@ impl WatchedFile {
         let version = read.as_ref().ok().map(|snapshot| snapshot.version);
         let nodes = read.and_then(|snapshot| {
             let nodes = parser::parse(&snapshot.bytes, mapping)?;
-            // One invalid line or item makes the complete file invalid. Its author can fix it, and the previous list
-            // stays until then.
+            // One invalid line or item makes the complete file invalid. Its author can fix it, and the
+            // previous list stays until then.
             nodes.item_errors().map_or(Ok(nodes), |reason| Err(FileError::Items(reason)))
         });
         match nodes {

@@ -18,8 +18,8 @@ pub(super) struct Snapshot {
     pub(super) version: FileVersion,
 }
 
-/// Version of a file: its identity, size and times. A change of the file changes the version, without reading the
-/// content.
+/// Version of a file: its identity, size and times. A change of the file changes the version, without reading
+/// the content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileVersion {
     inode: (u64, u64),

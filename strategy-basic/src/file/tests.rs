@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use super::*;
 use crate::testing::{check_config, check_failure, names, view, wait_healthy, wait_names, wait_reason, with};
 
-/// Starts the strategy on a file. It polls only once per hour, so each earlier report proves that the watch works.
+/// Starts the strategy on a file. It polls only once per hour, so each earlier report proves that the watch
+/// works.
 fn follow(path: &Path, options: Value) -> TestHost {
     TestHost::strategy::<File>(with(json!({ "path": path, "interval": "1h" }), options)).unwrap()
 }
@@ -117,7 +118,8 @@ fn reads_a_file_that_is_modified_in_place_only_when_it_is_complete() {
     write_file(&path, "a@h\n");
     let host = follow(&path, json!({}));
     wait_names(&host, &["a@h"]);
-    // If this thread was delayed, the pauses between the writes were too long to prove anything. Then the test repeats.
+    // If this thread was delayed, the pauses between the writes were too long to prove anything. Then the
+    // test repeats.
     loop {
         let begin = Instant::now();
         let mut file = OpenOptions::new().write(true).truncate(true).open(&path).unwrap();

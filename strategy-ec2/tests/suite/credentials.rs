@@ -227,8 +227,8 @@ fn expired_credentials_are_an_error_until_they_are_renewed() {
     assert_eq!(strategy.wait_for_health("running"), "");
 }
 
-/// moto verifies the signature and the permissions. The request succeeds with the policy in the guide, and fails with
-/// a wrong secret or without the permission.
+/// moto verifies the signature and the permissions. The request succeeds with the policy in the guide, and
+/// fails with a wrong secret or without the permission.
 #[test]
 fn the_policy_of_the_guide_is_sufficient() {
     let cloud = Cloud::start();

@@ -66,8 +66,8 @@ fn permanent_throttling_is_an_error() {
     assert!(reason.contains("RequestLimitExceeded Request limit exceeded."), "{reason}");
 }
 
-/// The list is partial, and contains the nodes of the other pages. When the page is available again, the list is
-/// complete.
+/// The list is partial, and contains the nodes of the other pages. When the page is available again, the list
+/// is complete.
 #[test]
 fn a_failed_page_makes_the_list_partial() {
     let (cloud, region) = (Cloud::shared(), "eu-west-3");

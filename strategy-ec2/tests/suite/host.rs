@@ -52,8 +52,8 @@ impl Daemon {
         Self { child, scratch }
     }
 
-    /// Runs a command of `cluster-host`, and returns its JSON output. Returns `None` if the daemon does not respond
-    /// yet.
+    /// Runs a command of `cluster-host`, and returns its JSON output. Returns `None` if the daemon does not
+    /// respond yet.
     fn run_command(&self, arguments: &[&str]) -> Option<Value> {
         let mut command = Command::new(program());
         let output = command.current_dir(self.scratch.path()).args(arguments).args([

@@ -108,8 +108,8 @@ impl StrategyProcess {
         })
     }
 
-    /// Returns the first line that matches and was not returned yet. Other lines are kept for later calls, because a
-    /// health can be printed before its report.
+    /// Returns the first line that matches and was not returned yet. Other lines are kept for later calls,
+    /// because a health can be printed before its report.
     fn next<T>(&self, matches: impl Fn(&Value) -> Option<T>) -> T {
         let mut others = self.others.borrow_mut();
         if let Some((at, found)) = others.iter().enumerate().find_map(|(at, line)| Some((at, matches(line)?)))

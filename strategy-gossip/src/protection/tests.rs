@@ -47,8 +47,8 @@ fn name_in(datagram: &[u8], secret: Option<&str>) -> Option<String> {
     Some(format!("{shown} ({})", name.chars().count()))
 }
 
-/// Each datagram contains the name that its README states, for one of the five secrets. With all other secrets, it
-/// cannot be read.
+/// Each datagram contains the name that its README states, for one of the five secrets. With all other
+/// secrets, it cannot be read.
 #[test]
 fn recorded_datagrams_of_libcluster_are_read() {
     let files = fixtures();
@@ -176,8 +176,8 @@ fn no_message_is_larger_than_a_datagram() {
     assert!(gossip(&[]).open(compressed, &mut Vec::new()).is_none());
 }
 
-/// While a secret is being replaced, nodes with the old secret, with both and with the new one can read each other's
-/// messages.
+/// While a secret is being replaced, nodes with the old secret, with both and with the new one can read each
+/// other's messages.
 #[test]
 fn all_secrets_are_read_and_the_first_one_is_used() {
     let message = heartbeat("eu");

@@ -1,7 +1,7 @@
 //! Addresses of the daemons that receive heartbeats by unicast, in addition to the configured ones.
 //!
-//! An address stays for an hour after its last heartbeat, even if its node has left. So a node that restarts, and
-//! the parts of a split network, find each other again after the seed has ended.
+//! An address stays for an hour after its last heartbeat, even if its node has left. So a node that restarts,
+//! and the parts of a split network, find each other again after the seed has ended.
 
 use std::{
     collections::BTreeMap,

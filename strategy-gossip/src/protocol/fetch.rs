@@ -1,8 +1,8 @@
 //! Requests for the member list, page by page.
 //!
-//! Only a few daemons answer a new node. Their heartbeats contain the number of members. If the new node knows fewer
-//! members, it requests the list from one of these daemons. All nodes receive each page, so if many nodes are new, only
-//! one of them needs to send requests.
+//! Only a few daemons answer a new node. Their heartbeats contain the number of members. If the new node
+//! knows fewer members, it requests the list from one of these daemons. All nodes receive each page, so if
+//! many nodes are new, only one of them needs to send requests.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 const FIRST_REQUEST_WAIT: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(25));
 /// Time after which a request or a page counts as lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
-/// Wait for a request by another new node, before requesting the next page. The second value is the random part.
+/// Wait for a request by another new node, before requesting the next page. The second value is the random
+/// part.
 const OTHERS_WAIT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(50));
 /// Maximum number of requests without a response.
 const ATTEMPTS_MAX: u32 = 10;

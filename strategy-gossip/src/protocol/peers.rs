@@ -1,7 +1,7 @@
 //! Table of the other nodes, and the changes that have not been reported yet.
 //!
-//! A heartbeat without changes only renews its node. Renewals are collected and reported together. Changes are reported
-//! immediately.
+//! A heartbeat without changes only renews its node. Renewals are collected and reported together. Changes
+//! are reported immediately.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -20,27 +20,31 @@ use crate::{
     message::{Heartbeat, LastHeartbeat},
 };
 
-/// Maximum number of names in the table. If it is full, new names are ignored until a node becomes silent. So invented
-/// names cannot replace a living node.
+/// Maximum number of names in the table. If it is full, new names are ignored until a node becomes silent. So
+/// invented names cannot replace a living node.
 pub(crate) const PEERS_MAX: usize = 10_000;
 /// Maximum number of names in the table from one machine. The local machine has no such limit.
 const HOST_NAMES_MAX: usize = 64;
-/// Maximum time between two reports of renewals. They are reported at least eight times within `heartbeat_timeout`.
+/// Maximum time between two reports of renewals. They are reported at least eight times within
+/// `heartbeat_timeout`.
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Minimum time between two reports of changes, so that many new nodes are reported together.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(5);
-/// Time after the last message of the latest incarnation in which messages of earlier ones are ignored, because they
-/// may arrive late. If they still arrive after this time, the node runs with the earlier incarnation: the leave message
-/// was forged, a clock was corrected, or one of two daemons with the same name has ended.
+/// Time after the last message of the latest incarnation in which messages of earlier ones are ignored,
+/// because they may arrive late. If they still arrive after this time, the node runs with the earlier
+/// incarnation: the leave message was forged, a clock was corrected, or one of two daemons with the same name
+/// has ended.
 const EARLIER_IGNORED_FOR: Duration = Duration::from_secs(10);
 /// Minimum time between two searches for silent nodes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of members above which heartbeats become less frequent, so that each node receives the same number of them.
+/// Number of members above which heartbeats become less frequent, so that each node receives the same number
+/// of them.
 const FREQUENT_MEMBERS_MAX: u32 = 100;
-/// The same number while the failure detector watches all members. Then a node receives two heartbeats per second.
+/// The same number while the failure detector watches all members. Then a node receives two heartbeats per
+/// second.
 const MONITORED_MEMBERS_MAX: u32 = 5;
-/// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the time-out
-/// does not grow.
+/// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the
+/// time-out does not grow.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
 /// Number of daemons that answer a new node.
 const ANSWERS_MAX: usize = 5;
@@ -48,7 +52,8 @@ const ANSWERS_MAX: usize = 5;
 /// Effect of a message on the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PeerUpdate {
-    /// The node is new, has restarted, or was silent. So it has not received a heartbeat of the local node either.
+    /// The node is new, has restarted, or was silent. So it has not received a heartbeat of the local node
+    /// either.
     New,
     /// The node has changed.
     Changed,
@@ -168,8 +173,8 @@ impl Peers {
             latest = latest.or(peer.latest);
             update = match (incarnation, peer.incarnation) {
                 _ if peer.has_left || self.is_silent(peer, now) => PeerUpdate::New,
-                // A BEAM node and its daemon send heartbeats with the same name. Those of the BEAM node contain only
-                // the name.
+                // A BEAM node and its daemon send heartbeats with the same name. Those of the BEAM node
+                // contain only the name.
                 (None, Some(_)) => PeerUpdate::Renewed,
                 (new, reported) if new != reported => PeerUpdate::New,
                 _ if peer.record_hash == record_hash => PeerUpdate::Renewed,
@@ -207,8 +212,8 @@ impl Peers {
         update
     }
 
-    /// Handles a node in the member list of another daemon. Only a new name is added: a node that is silent here
-    /// must return with its own heartbeat, or a broken link would make it flap.
+    /// Handles a node in the member list of another daemon. Only a new name is added: a node that is silent
+    /// here must return with its own heartbeat, or a broken link would make it flap.
     pub(super) fn handle_listed(&mut self, now: Instant, node: &Node, heartbeat: LastHeartbeat) {
         let (name, incarnation) = (node.name(), node.incarnation());
         let Some(received_at) = now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name)) else {
@@ -234,7 +239,8 @@ impl Peers {
         });
     }
 
-    /// Handles a leave message. It is reported even for an unknown name, because the strategy may have been restarted.
+    /// Handles a leave message. It is reported even for an unknown name, because the strategy may have been
+    /// restarted.
     pub(super) fn handle_leave(
         &mut self,
         now: Instant,
@@ -293,7 +299,8 @@ impl Peers {
 
     // Answers to new nodes
 
-    /// Whether the local node is one of the few daemons that answer a new node. All daemons calculate the same order.
+    /// Whether the local node is one of the few daemons that answer a new node. All daemons calculate the
+    /// same order.
     pub(super) fn is_answered_by(&self, local: &NodeName, new: &NodeName) -> bool {
         let order = |name: &NodeName| {
             let mut hasher = DefaultHasher::new();
@@ -311,7 +318,8 @@ impl Peers {
         random.choice(daemons).map(|peer| peer.node.name())
     }
 
-    /// Returns living members whose names follow `after`, as many as fit in a page, and the number of remaining ones.
+    /// Returns living members whose names follow `after`, as many as fit in a page, and the number of
+    /// remaining ones.
     pub(super) fn page(
         &self,
         now: Instant,
@@ -462,7 +470,8 @@ impl Peer {
     }
 }
 
-/// Returns the node to report: with the incarnation of the message, and only with addresses that `allow` accepts.
+/// Returns the node to report: with the incarnation of the message, and only with addresses that `allow`
+/// accepts.
 fn reported(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
     let is_clean = !node.has_left()
         && node.incarnation().is_none()

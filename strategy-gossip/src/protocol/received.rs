@@ -15,8 +15,8 @@ pub enum Received {
     OtherCluster,
     /// The datagram is the copy of a daemon's heartbeat for libcluster.
     ForLibcluster,
-    /// The datagram is not exactly one complete message, or cannot be read with the secret of this topology. These
-    /// cases must not be distinguished: see [`Protection`](super::Protection).
+    /// The datagram is not exactly one complete message, or cannot be read with the secret of this topology.
+    /// These cases must not be distinguished: see [`Protection`](super::Protection).
     Unreadable,
     /// The datagram is a heartbeat of an Erlang node without distribution, `nonode@nohost`.
     Nameless,
@@ -24,8 +24,8 @@ pub enum Received {
     NotAllowed,
     /// The datagram is a late message of an earlier start of a node.
     Late,
-    /// The datagram has already arrived, or is older than another one that has arrived. With two multicast groups, each
-    /// datagram arrives twice.
+    /// The datagram has already arrived, or is older than another one that has arrived. With two multicast
+    /// groups, each datagram arrives twice.
     Duplicate,
     /// The timestamp differs too much from the clock of this machine.
     ClockSkew,

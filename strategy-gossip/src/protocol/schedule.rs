@@ -1,8 +1,9 @@
 //! Schedule of the heartbeats.
 //!
-//! As in libcluster, the first heartbeat is sent immediately. Each following one is sent after a random time, up to the
-//! interval. An additional heartbeat is *requested* to answer a new node, or when the local node has changed. At most
-//! one requested heartbeat is sent per [`REQUESTED_INTERVAL`], so that no sender can use this node to flood others.
+//! As in libcluster, the first heartbeat is sent immediately. Each following one is sent after a random time,
+//! up to the interval. An additional heartbeat is *requested* to answer a new node, or when the local node
+//! has changed. At most one requested heartbeat is sent per [`REQUESTED_INTERVAL`], so that no sender can use
+//! this node to flood others.
 
 use std::time::{Duration, Instant};
 

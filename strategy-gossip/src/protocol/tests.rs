@@ -54,8 +54,8 @@ fn libcluster(name: &str) -> Vec<u8> {
     [PREFIX, b"\x83\x74\0\0\0\x01\x77\x04node\x77", &[length], name.as_bytes()].concat()
 }
 
-/// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue` that allows
-/// 10.0.0.0/8.
+/// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue` that
+/// allows 10.0.0.0/8.
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let seal = |message| protection("plain").seal(&message, 0);
     let without_incarnation = Message { incarnation: None, ..leave("b@10.0.0.3", "blue", 0) };
@@ -188,7 +188,8 @@ fn invalid_datagrams_change_nothing() {
         let before = format!("{:?}", protocol.poll_changes(start.instant).unwrap());
         let timeout = protocol.poll_timeout();
 
-        // `allow` excludes the name in the damaged heartbeats, so that no random change makes them acceptable.
+        // `allow` excludes the name in the damaged heartbeats, so that no random change makes them
+        // acceptable.
         let template = protection.seal(&alive("x@192.0.2.1", "blue", 7), wall + 1);
         for number in 0..FLOOD {
             let mut datagram = template.clone();

@@ -1,5 +1,5 @@
-//! Resolves the names in `unicast`. Each name has its own task, so a slow name server does not delay datagrams or other
-//! names.
+//! Resolves the names in `unicast`. Each name has its own task, so a slow name server does not delay
+//! datagrams or other names.
 
 use std::{
     future,
@@ -66,8 +66,8 @@ impl Resolver {
         Self { _tasks: tasks, answers }
     }
 
-    /// Waits for the next answer. If there are no names, it waits indefinitely. The future can be dropped without
-    /// losing an answer.
+    /// Waits for the next answer. If there are no names, it waits indefinitely. The future can be dropped
+    /// without losing an answer.
     pub(super) async fn next(&mut self) -> Answer {
         match self.answers.recv().await {
             Some(answer) => answer,

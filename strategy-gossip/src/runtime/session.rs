@@ -25,7 +25,8 @@ use crate::{
 const BATCH_DATAGRAMS_MAX: usize = 64;
 /// Time between two readings of the secret.
 const SECRET_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of intervals without any heartbeat, including own ones, after which multicast appears to be blocked.
+/// Number of intervals without any heartbeat, including own ones, after which multicast appears to be
+/// blocked.
 const SILENT_INTERVALS: u32 = 3;
 /// Number of copies of a leave message, because datagrams can be lost.
 const LEAVE_COPIES: usize = 3;
@@ -57,7 +58,8 @@ pub(super) struct Session {
     own_address: Option<Ipv4Addr>,
     /// Time of the last change of the local node.
     local_since: Instant,
-    /// Results that have been logged. Only the first datagram with each result is logged, and the counters contain all.
+    /// Results that have been logged. Only the first datagram with each result is logged, and the counters
+    /// contain all.
     logged: Vec<Received>,
     /// Formats of unreadable datagrams that were logged.
     logged_formats: Vec<Format>,
@@ -115,7 +117,8 @@ impl Session {
         self.local_since = now;
     }
 
-    /// Handles the addresses of a name in `unicast`. If a name cannot be resolved, its last addresses remain in use.
+    /// Handles the addresses of a name in `unicast`. If a name cannot be resolved, its last addresses remain
+    /// in use.
     pub(super) fn handle_answer(&mut self, now: Instant, answer: Answer) {
         let problem = Problem::Resolve(answer.target);
         match answer.addresses {
@@ -190,7 +193,8 @@ impl Session {
         self.protocol.request_heartbeat(now);
     }
 
-    /// Returns when missing heartbeats become a problem. This applies only if own multicast heartbeats should return.
+    /// Returns when missing heartbeats become a problem. This applies only if own multicast heartbeats should
+    /// return.
     fn silence_due(&self) -> Option<Instant> {
         let problems = [Problem::Secret, Problem::Socket, Problem::Send];
         let is_expected = self.protocol.is_announced()
@@ -212,12 +216,13 @@ impl Session {
         let wait = self.protocol.interval() * SILENT_INTERVALS;
         let reason = format!("no heartbeat has arrived for {wait:?}, not even an own one");
         self.health.set(Problem::Silence, Reason::from(reason).with_help(help));
-        // The interface may have been replaced. Then this machine is no longer a member of the multicast groups.
+        // The interface may have been replaced. Then this machine is no longer a member of the multicast
+        // groups.
         self.open(now);
     }
 
-    /// Handles a socket that is ready: sends the waiting datagrams, and receives a batch of datagrams. Returns whether
-    /// there may be more.
+    /// Handles a socket that is ready: sends the waiting datagrams, and receives a batch of datagrams.
+    /// Returns whether there may be more.
     pub(super) fn handle_ready(&mut self, now: Now) -> bool {
         let sent = self.transport.send_unsent(now.instant, &mut self.health);
         self.count_sent(sent);

@@ -12,8 +12,8 @@ use tokio::{io::Interest, net::UdpSocket};
 
 use crate::{config::Config, platform};
 
-/// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its settings
-/// allow.
+/// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its
+/// settings allow.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
 /// Open socket.

@@ -75,7 +75,8 @@ impl Transport {
         self.retry_at
     }
 
-    /// Opens the socket, or opens it again. If a group cannot be joined, the socket is used for unicast meanwhile.
+    /// Opens the socket, or opens it again. If a group cannot be joined, the socket is used for unicast
+    /// meanwhile.
     pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Health) {
         // The old socket would receive a part of the datagrams.
         self.socket = None;

@@ -38,8 +38,8 @@ pub(crate) fn authenticated_node_in(datagram: &[u8], secret: &str) -> Option<Str
 
 /// Returns the node to which libcluster connects when it receives this datagram (without `secret`).
 ///
-/// The datagram must be exactly the map `%{node: name}` in the external term format, without further pairs or bytes.
-/// The name must have at most 255 characters, and the form `name@host`.
+/// The datagram must be exactly the map `%{node: name}` in the external term format, without further pairs or
+/// bytes. The name must have at most 255 characters, and the form `name@host`.
 pub(crate) fn node_in(datagram: &[u8]) -> Option<String> {
     let pair = datagram.strip_prefix(b"heartbeat::\x83\x74\0\0\0\x01")?;
     let (key, rest) = atom(pair)?;

@@ -11,7 +11,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Limit for one input. CPU time, unlike elapsed time, hardly depends on other processes.
 const CPU_TIME_MAX: Duration = Duration::from_millis(10);
-/// Number of measurements before an input is too slow. Page faults and interrupts can prolong a single measurement.
+/// Number of measurements before an input is too slow. Page faults and interrupts can prolong a single
+/// measurement.
 const ATTEMPTS_MAX: usize = 5;
 
 static DECODER: LazyLock<fn(&[u8])> = LazyLock::new(decoder);

@@ -1,4 +1,5 @@
-//! Faults in a cluster of three machines with `authenticated_gossip`. A fault of one machine affects the third one.
+//! Faults in a cluster of three machines with `authenticated_gossip`. A fault of one machine affects the
+//! third one.
 
 use std::path::Path;
 

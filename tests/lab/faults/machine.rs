@@ -48,8 +48,8 @@ fn state_is_saved_again_after_a_full_disk() {
     });
 }
 
-/// Linux does not remount a disk whose files are open for writing. So a read-only mount covers the disk, and the first
-/// error occurs when the daemon creates its next journal.
+/// Linux does not remount a disk whose files are open for writing. So a read-only mount covers the disk, and
+/// the first error occurs when the daemon creates its next journal.
 #[test]
 #[ignore = "make faults"]
 fn state_is_saved_again_after_a_read_only_disk() {
@@ -126,7 +126,8 @@ fn exhausted_descriptors_remove_no_member() {
     });
 }
 
-/// With the default options, a strategy is restarted indefinitely. So there are more kills than `max_restarts`.
+/// With the default options, a strategy is restarted indefinitely. So there are more kills than
+/// `max_restarts`.
 #[test]
 #[ignore = "make faults"]
 fn a_killed_plugin_process_is_always_restarted() {

@@ -1,4 +1,5 @@
-//! Faults of the source of a topology. Each fault lasts longer than a missing node stays, and a node joins meanwhile.
+//! Faults of the source of a topology. Each fault lasts longer than a missing node stays, and a node joins
+//! meanwhile.
 
 use std::{
     net::{SocketAddr, UdpSocket},

@@ -329,8 +329,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a datagram of a host to all hosts that the network reaches. It returns to the sender too. If there are seeds,
-    /// the network has no multicast, and the first host is the seed.
+    /// Sends a datagram of a host to all hosts that the network reaches. It returns to the sender too. If
+    /// there are seeds, the network has no multicast, and the first host is the seed.
     fn broadcast(&mut self, host: usize, content: &Arc<[u8]>) {
         self.hosts[host].sent += 1;
         let datagram = Datagram { from: self.hosts[host].address, content: Arc::clone(content) };

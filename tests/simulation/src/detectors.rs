@@ -1,4 +1,5 @@
-//! Failure detectors alone, with fixed member lists. Without memberships and encryption, thousands fit in one process.
+//! Failure detectors alone, with fixed member lists. Without memberships and encryption, thousands fit in one
+//! process.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,13 +81,15 @@ enum Input {
 }
 
 impl Detectors {
-    /// Creates a cluster with the default time-out in which each node knows all others, and has received their answers.
+    /// Creates a cluster with the default time-out in which each node knows all others, and has received
+    /// their answers.
     #[must_use]
     pub fn new(seed: u64, count: usize) -> Self {
         Self::with(seed, count, Duration::from_millis(800), |_, _| true)
     }
 
-    /// Creates a cluster in which the first node of a pair has the second as a member if `knows` returns `true`.
+    /// Creates a cluster in which the first node of a pair has the second as a member if `knows` returns
+    /// `true`.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
     pub fn with(seed: u64, count: usize, timeout: Duration, knows: impl Fn(usize, usize) -> bool) -> Self {

@@ -1,7 +1,8 @@
 //! A cluster in one process: many daemons with the real membership, gossip protocol and failure detector.
 //!
-//! Time is virtual, and everything random follows from one seed. The network loses, delays and reorders datagrams. Clocks
-//! are wrong, and machines crash, stop, sleep and move. Only sockets, processes and the connector are replaced.
+//! Time is virtual, and everything random follows from one seed. The network loses, delays and reorders
+//! datagrams. Clocks are wrong, and machines crash, stop, sleep and move. Only sockets, processes and the
+//! connector are replaced.
 
 #![expect(
     clippy::indexing_slicing,

@@ -1,4 +1,5 @@
-//! Checks the events of one daemon against the rules of `docs/reference/membership.md`, from its inputs alone.
+//! Checks the events of one daemon against the rules of `docs/reference/membership.md`, from its inputs
+//! alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -136,7 +137,8 @@ impl Rules {
         assert_eq!(event.kind == EventKind::NodeDown, was_up && !is_up, "rule 7: {event:?}");
     }
 
-    /// Checks that a rule allows the change of a member. No rule allows a change because a source fails (rule 3).
+    /// Checks that a rule allows the change of a member. No rule allows a change because a source fails (rule
+    /// 3).
     fn check_change(&mut self, before: &Member, now: Instant) {
         let (name, after) = (&before.name, self.member(&before.name));
         let has_left = self.step.left.contains(name);

@@ -130,8 +130,8 @@ fn real_nodes_join_although_one_machine_invents_names() {
     assert!(cluster.members(0).members.len() <= 6 + 64);
 }
 
-/// Returns the datagrams that a node receives in a second. Also checks how soon a new node knows all others, and a crash is
-/// noticed.
+/// Returns the datagrams that a node receives in a second. Also checks how soon a new node knows all others,
+/// and a crash is noticed.
 fn datagrams_per_second(hosts: usize) -> f64 {
     const MEASURED_SECONDS: u32 = 30;
     let mut cluster = Cluster::new(1, hosts, Options::default());
@@ -171,8 +171,8 @@ fn a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     assert!(noticed > TIMEOUT, "after {noticed:?}");
 }
 
-/// The wall clock only decides which of two starts is the later one. A corrected clock makes the later start appear as the
-/// earlier one.
+/// The wall clock only decides which of two starts is the later one. A corrected clock makes the later start
+/// appear as the earlier one.
 #[test]
 fn a_node_returns_after_its_clock_was_corrected() {
     let mut cluster = Cluster::new(1, 3, Options::default());

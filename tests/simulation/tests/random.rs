@@ -1,5 +1,5 @@
-//! Clusters with random faults. Each daemon checks the rules of the membership after each input. If a check fails,
-//! proptest shrinks the faults and prints them.
+//! Clusters with random faults. Each daemon checks the rules of the membership after each input. If a check
+//! fails, proptest shrinks the faults and prints them.
 //!
 //! `PROPTEST_RNG_SEED` sets the seed, `PROPTEST_CASES` the number of clusters, `SIM_NODES` their size, and
 //! `SIM_MINUTES` the virtual time with faults.
@@ -12,8 +12,8 @@ use cluster_sdk::serde_json::json;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
 use simulation::{Cluster, Options, Source};
 
-/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out, and the
-/// delay after a short connection.
+/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat
+/// time-out, and the delay after a short connection.
 const RECOVERY_MAX: Duration = Duration::from_secs(20 + 30 + 10);
 /// Time after the recovery in which no member may go down: two heartbeat time-outs.
 const STABLE_FOR: Duration = Duration::from_secs(60);
@@ -41,7 +41,8 @@ enum Fault {
     Machine(usize, MachineFault),
 }
 
-/// Fault of one machine. It ends the previous fault of that machine: a stopped daemon starts, and a frozen one continues.
+/// Fault of one machine. It ends the previous fault of that machine: a stopped daemon starts, and a frozen
+/// one continues.
 #[derive(Debug, Clone, Copy)]
 enum MachineFault {
     None,

@@ -60,7 +60,8 @@ impl Client {
         Self { address: Address::Socket(path.into()), timeout: DEADLINE }
     }
 
-    /// Sets the longest time until the response, and between two parts of its body. The default is [`DEADLINE`].
+    /// Sets the longest time until the response, and between two parts of its body. The default is
+    /// [`DEADLINE`].
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }

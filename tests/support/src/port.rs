@@ -23,8 +23,9 @@ struct Ports {
 
 static PORTS: Mutex<Ports> = Mutex::new(Ports { next: 0, end: 0, reservations: Vec::new() });
 
-/// Returns a port that is free for UDP and TCP on loopback, and that belongs to the caller until this process ends.
-/// Neither the kernel nor another test assigns the port, so a server may start late, stop, and return to the same port.
+/// Returns a port that is free for UDP and TCP on loopback, and that belongs to the caller until this process
+/// ends. Neither the kernel nor another test assigns the port, so a server may start late, stop, and return
+/// to the same port.
 ///
 /// # Panics
 ///
@@ -49,8 +50,8 @@ pub fn free_port() -> u16 {
 
 /// Returns the ports of all sockets in the network namespace of this thread.
 ///
-/// Binding and closing a socket is not a safe check. If another test starts a process at that moment, the process keeps
-/// a copy of the socket open until it executes its program.
+/// Binding and closing a socket is not a safe check. If another test starts a process at that moment, the
+/// process keeps a copy of the socket open until it executes its program.
 fn used_ports() -> HashSet<u16> {
     // Without IPv6, two of the files do not exist.
     let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();

@@ -2,8 +2,8 @@
 
 use std::env;
 
-/// Returns random numbers that are the same in each run. The environment variable `PROPTEST_RNG_SEED` sets another
-/// seed, as for proptest.
+/// Returns random numbers that are the same in each run. The environment variable `PROPTEST_RNG_SEED` sets
+/// another seed, as for proptest.
 #[must_use]
 pub fn random() -> fastrand::Rng {
     let seed =

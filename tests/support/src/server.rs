@@ -1,5 +1,5 @@
-//! An HTTP server on loopback for tests, with or without TLS. A function of the test returns the responses, and the
-//! server records all requests. [`Server::raw`] is for servers that violate HTTP.
+//! An HTTP server on loopback for tests, with or without TLS. A function of the test returns the responses,
+//! and the server records all requests. [`Server::raw`] is for servers that violate HTTP.
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,8 @@
 //! Growth of a measured value.
 
-/// Returns the average growth from one sample to the next, by linear regression. A leak causes steady growth; a single
-/// jump of the allocator hardly changes the result. The first half of the samples is ignored as warm-up.
+/// Returns the average growth from one sample to the next, by linear regression. A leak causes steady growth;
+/// a single jump of the allocator hardly changes the result. The first half of the samples is ignored as
+/// warm-up.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "counts and KiB are far below 2^52")]
 pub fn slope(samples: &[u64]) -> f64 {

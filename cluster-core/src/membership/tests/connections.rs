@@ -25,8 +25,8 @@ fn a_reported_node_is_connected_and_reconnected_after_a_loss() {
     "#]]);
 }
 
-/// The nodes are not members, and the connections cause no events. They are never ended, and are listed with the
-/// topology. When a node is reported later, its connection is used.
+/// The nodes are not members, and the connections cause no events. They are never ended, and are listed with
+/// the topology. When a node is reported later, its connection is used.
 #[test]
 fn connections_to_unreported_nodes_are_unmanaged() {
     check(expect![[r#"
@@ -131,8 +131,8 @@ fn an_attempt_is_cancelled_when_its_node_leaves() {
     "#]]);
 }
 
-/// Node `a` returns while it is being disconnected, so it is connected again. Node `c` returns before that, so its
-/// connection stays.
+/// Node `a` returns while it is being disconnected, so it is connected again. Node `c` returns before that,
+/// so its connection stays.
 #[test]
 fn a_node_that_returns_while_it_is_disconnected_is_connected_again() {
     check(expect![[r#"
@@ -494,7 +494,8 @@ fn a_connector_without_a_list_gets_only_one_list_request() {
     "#]]);
 }
 
-/// This applies only to connectors that use addresses. An additional address, or another order, changes no connection.
+/// This applies only to connectors that use addresses. An additional address, or another order, changes no
+/// connection.
 #[test]
 fn a_node_with_a_new_address_is_connected_again() {
     check(expect![[r#"

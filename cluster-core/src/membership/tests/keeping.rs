@@ -5,8 +5,8 @@ use expect_test::expect;
 use super::{check, script::name, world::World};
 use crate::member::MemberState;
 
-/// The node is not a member, the connector gets no second disconnect request, and `explain` has the reason. The
-/// connection can end later, or the node can be reported again.
+/// The node is not a member, the connector gets no second disconnect request, and `explain` has the reason.
+/// The connection can end later, or the node can be reported again.
 #[test]
 fn a_retained_connection_is_unmanaged() {
     check(expect![[r#"
@@ -129,8 +129,8 @@ fn topologies_show_problems_of_their_connector() {
     "#]]);
 }
 
-/// After a short connection, the next one counts as up when it has lasted for ten seconds. The connector may be stopped during
-/// this time, or no topology may report the node.
+/// After a short connection, the next one counts as up when it has lasted for ten seconds. The connector may
+/// be stopped during this time, or no topology may report the node.
 #[test]
 fn a_connection_lasts_whatever_happens_meanwhile() {
     let stops = "tcp stops\nwait 11 s\ntcp starts\ntcp up a";

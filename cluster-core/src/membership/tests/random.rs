@@ -1,5 +1,5 @@
-//! Random scripts. `world` checks the rules of `docs/reference/membership.md` after each step. This module checks the rules for
-//! the end of a script.
+//! Random scripts. `world` checks the rules of `docs/reference/membership.md` after each step. This module
+//! checks the rules for the end of a script.
 
 use std::{fmt, time::Duration};
 
@@ -180,8 +180,8 @@ fn is_kept(world: &World, node: &NodeName) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The rules hold after any operations. The events after any cursor lead to the final snapshot. When the connectors
-    /// work again, all reported nodes are connected. There is no endless sequence of timeouts.
+    /// The rules hold after any operations. The events after any cursor lead to the final snapshot. When the
+    /// connectors work again, all reported nodes are connected. There is no endless sequence of timeouts.
     #[test]
     fn the_rules_hold_after_any_operations(
         script in vec(op(), 1..60).prop_map(Script),

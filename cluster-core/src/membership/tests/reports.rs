@@ -175,8 +175,8 @@ fn members_max_ignores_only_new_nodes() {
     "#]]);
 }
 
-/// A source that always reports new nodes has at most twice `members_max`: those that it reports, and as many missing
-/// ones.
+/// A source that always reports new nodes has at most twice `members_max`: those that it reports, and as many
+/// missing ones.
 #[test]
 fn a_source_that_always_reports_new_nodes_is_limited() {
     check(expect![[r#"

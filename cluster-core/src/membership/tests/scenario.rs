@@ -1,4 +1,5 @@
-//! A daemon in virtual time. The test is the source of its topology `t`, and decides which nodes accept connections.
+//! A daemon in virtual time. The test is the source of its topology `t`, and decides which nodes accept
+//! connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -223,7 +224,8 @@ impl Scenario {
         }
     }
 
-    /// The failure detector reports a node. A living node describes itself, with the reason if its check fails.
+    /// The failure detector reports a node. A living node describes itself, with the reason if its check
+    /// fails.
     pub(super) fn observe(&mut self, described: &str, liveness: Liveness, failure: Option<&str>) {
         let described = failure.into_iter().fold(node(described), Node::with_failure);
         let node = Some(described.clone()).filter(|_| liveness == Liveness::Alive);
@@ -252,7 +254,8 @@ impl Scenario {
         self.report(Report::Reset(View { nodes: nodes(list), ..View::partial([]) }));
     }
 
-    /// A reload replaces the topology by one with another name. The old one is removed when the new source has answered.
+    /// A reload replaces the topology by one with another name. The old one is removed when the new source
+    /// has answered.
     pub(super) fn rename_topology(&mut self, name: &str, list: &str) {
         let (name, now) = (TopologyName::try_new(name).unwrap(), self.now());
         self.membership.add_topology(TopologySpec { name: name.clone(), ..self.spec(2_000) }, now);

@@ -1,15 +1,15 @@
 //! Operations of test scripts.
 //!
-//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?]`, where `!` means leaving and `?` means not ready. The
-//! local node is `me`.
+//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?]`, where `!` means leaving and `?` means not
+//! ready. The local node is `me`.
 
 use std::{fmt, time::Duration};
 
 use super::super::{ConnectorId, Outcome, PrunePolicy};
 use crate::{name::NodeName, node::Node, view::NodeList};
 
-/// Connector that starts two attempts at the same time. Its connections end with it, and a node with a new address is
-/// connected again.
+/// Connector that starts two attempts at the same time. Its connections end with it, and a node with a new
+/// address is connected again.
 pub(super) const TCP: Option<ConnectorId> = Some(ConnectorId(1));
 /// Connector whose connections outlive it. Its list is requested every 30 s.
 pub(super) const ERL: Option<ConnectorId> = Some(ConnectorId(2));

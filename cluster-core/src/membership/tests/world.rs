@@ -1,5 +1,5 @@
-//! Runs scripts in virtual time with simulated connectors. It writes a log of the events and effects, and checks after
-//! each step the rules that must always hold.
+//! Runs scripts in virtual time with simulated connectors. It writes a log of the events and effects, and
+//! checks after each step the rules that must always hold.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -109,7 +109,8 @@ impl World {
         world
     }
 
-    /// Runs the operations of a script, one in each line. Indented lines are expected output, and are skipped.
+    /// Runs the operations of a script, one in each line. Indented lines are expected output, and are
+    /// skipped.
     pub(super) fn run_script(&mut self, script: &'static str) {
         for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with(' ')) {
             self.run(&Op::parse(line));
@@ -216,8 +217,8 @@ impl World {
         self.answers.clear();
         for (id, fake) in &mut self.fakes {
             fake.end(*id);
-            // The new membership numbers its operations from 1, so late results of the old ones would be confused with
-            // them.
+            // The new membership numbers its operations from 1, so late results of the old ones would be
+            // confused with them.
             fake.last.clear();
         }
         self.observe();
@@ -470,7 +471,8 @@ impl World {
         };
     }
 
-    /// Checks that the events lead to the statuses of the topologies, except for values that change without events.
+    /// Checks that the events lead to the statuses of the topologies, except for values that change without
+    /// events.
     fn check_statuses(&self, snapshot: &Snapshot) {
         let shown = |(name, status): (&TopologyName, &Arc<TopologyStatus>)| {
             (name.clone(), status.health, status.reason.clone(), status.since)

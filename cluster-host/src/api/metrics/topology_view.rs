@@ -68,8 +68,8 @@ impl TopologyGauges {
         self.names.update(b"\n");
     }
 
-    /// Returns the first 48 bits of the SHA-256 of the sorted names, one per line. Prometheus stores it exactly,
-    /// because a float has 53 bits.
+    /// Returns the first 48 bits of the SHA-256 of the sorted names, one per line. Prometheus stores it
+    /// exactly, because a float has 53 bits.
     pub(super) fn hash(self) -> u64 {
         self.names.finalize().iter().take(6).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }

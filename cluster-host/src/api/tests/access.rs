@@ -78,8 +78,8 @@ fn tls_client(server: &Server, files: &CredentialFiles) -> Client {
     files.client(Some(address)).unwrap()
 }
 
-/// A new content of the file takes effect immediately. If the file is missing, or other users can read it, every
-/// request is rejected.
+/// A new content of the file takes effect immediately. If the file is missing, or other users can read it,
+/// every request is rejected.
 #[tokio::test]
 async fn requests_need_a_token_of_the_file() {
     let files = Files::new();

@@ -92,7 +92,8 @@ async fn connected(server: &Server, request: &str) -> Socket {
     socket
 }
 
-/// Reads until the server ends the connection. If the server has not read everything, the connection is reset.
+/// Reads until the server ends the connection. If the server has not read everything, the connection is
+/// reset.
 async fn read_all(socket: impl AsyncRead + Unpin) -> String {
     String::from_utf8(read_all_bytes(socket).await).unwrap()
 }

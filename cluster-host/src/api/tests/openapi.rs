@@ -1,4 +1,5 @@
-//! Generates `openapi.json` from the JSON types, and compares it with the routes. `UPDATE_EXPECT=1` writes the file.
+//! Generates `openapi.json` from the JSON types, and compares it with the routes. `UPDATE_EXPECT=1` writes
+//! the file.
 
 use std::collections::BTreeSet;
 

@@ -30,8 +30,8 @@ pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> Str
     renderer.render(&[group.elements(help.iter().map(|help| Level::HELP.message(help)))])
 }
 
-/// Returns the line with the token at an offset, and the place of that token in the line. Strings and comments
-/// are left out, because any of them can be a secret.
+/// Returns the line with the token at an offset, and the place of that token in the line. Strings and
+/// comments are left out, because any of them can be a secret.
 fn redacted_line(text: &str, offset: usize) -> Option<(String, Range<usize>)> {
     let (mut line, mut place) = (String::new(), None);
     for token in Source::new(text).lex() {

@@ -11,7 +11,8 @@ use crate::config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig};
 /// Limit of the errors in the report.
 const ERRORS_MAX: usize = 16;
 
-/// Reads a configuration. Returns `None` if the file has errors. Topologies whose plugins report errors are left out.
+/// Reads a configuration. Returns `None` if the file has errors. Topologies whose plugins report errors are
+/// left out.
 pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
     let mut loaded = match Config::load(path, &|name| std::env::var(name).ok()) {
         Ok(loaded) => loaded,

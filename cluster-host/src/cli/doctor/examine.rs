@@ -4,8 +4,8 @@
 //! config ─ plugin ─ name ─ interfaces ─ [strategy] ─ discovery ─ [connector] ─ resolution ─ connections ─ daemon ─ clocks
 //! ```
 //!
-//! No check needs the daemon: each strategy runs alone, and strategies and connectors have checks of their own. They
-//! announce nothing, and they leave no connection open.
+//! No check needs the daemon: each strategy runs alone, and strategies and connectors have checks of their
+//! own. They announce nothing, and they leave no connection open.
 
 use std::{path::PathBuf, time::Duration};
 

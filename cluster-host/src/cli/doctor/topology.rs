@@ -1,4 +1,5 @@
-//! The checks of one topology: its plugins, its strategy alone, and the connections to the nodes that it finds.
+//! The checks of one topology: its plugins, its strategy alone, and the connections to the nodes that it
+//! finds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

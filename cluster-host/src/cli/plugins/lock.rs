@@ -79,8 +79,8 @@ pub(super) fn lock(args: &LockArgs, out: &mut dyn Write) -> Result<ExitCode> {
     Ok(Exit::Success.into())
 }
 
-/// Returns the plugin files of a directory. If a file is rejected, prints the reasons and returns `None`, because a
-/// lock file without it would be incomplete.
+/// Returns the plugin files of a directory. If a file is rejected, prints the reasons and returns `None`,
+/// because a lock file without it would be incomplete.
 fn inspect_all(directory: &DirectoryArgs) -> Result<Option<Vec<InspectedPlugin>>> {
     let registry = directory.scan()?;
     let (mut inspected_files, mut has_errors) = (Vec::new(), false);

@@ -36,8 +36,8 @@ pub(super) struct NewArgs {
     /// Directory of the new project [default: strategy-NAME or connector-NAME]
     #[arg(long, value_name = "DIR")]
     path: Option<PathBuf>,
-    /// Source of cluster-sdk: a checkout, or a version [default: the checkout that contains the new project, otherwise
-    /// the version of this program]
+    /// Source of cluster-sdk: a checkout, or a version [default: the checkout that contains the new project,
+    /// otherwise the version of this program]
     #[arg(long, value_name = "PATH|VERSION", env = "CLUSTER_HOST_SDK")]
     sdk: Option<Sdk>,
 }

@@ -92,7 +92,8 @@ impl OptionPath {
 }
 
 impl FirstRound {
-    /// Returns whether the first round is over. A failure ends it too, so that a node that is alone does not wait.
+    /// Returns whether the first round is over. A failure ends it too, so that a node that is alone does not
+    /// wait.
     pub(super) fn is_over(&mut self, snapshot: &Snapshot, now: Instant) -> bool {
         let is_awaited = |status: &TopologyStatus| {
             !status.answered && matches!(status.health, Health::Starting | Health::Running)

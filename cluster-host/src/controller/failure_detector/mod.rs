@@ -49,7 +49,8 @@ pub(crate) struct FailureDetector {
     /// Results that the controller has not taken yet.
     observations: Vec<(NodeName, Observation)>,
     refresh_at: Instant,
-    /// Whether connections are accepted. After an error, such as too many open files, they wait for the next refresh.
+    /// Whether connections are accepted. After an error, such as too many open files, they wait for the next
+    /// refresh.
     is_accepting: bool,
     has_secret_error: bool,
     counters: Arc<Counters>,

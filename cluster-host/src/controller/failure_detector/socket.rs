@@ -1,4 +1,5 @@
-//! Sockets of the failure detector: UDP for its messages, and TCP at the same port, which shows that the process exists.
+//! Sockets of the failure detector: UDP for its messages, and TCP at the same port, which shows that the
+//! process exists.
 
 use std::{
     io::{self, ErrorKind},
@@ -52,8 +53,8 @@ impl Sockets {
 
     /// Sends a datagram without waiting.
     ///
-    /// Linux keeps datagrams for a dead neighbour in the send buffer until ARP gives up, after 3 s. Pings to a few dead
-    /// machines fill the buffer. Datagrams to living machines then use a spare socket.
+    /// Linux keeps datagrams for a dead neighbour in the send buffer until ARP gives up, after 3 s. Pings to
+    /// a few dead machines fill the buffer. Datagrams to living machines then use a spare socket.
     pub(super) fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
         let to = match (self.address, to) {
             (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
@@ -75,7 +76,8 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // Closed connections of the previous start must not block the port. With UDP, the option would share the port.
+    // Closed connections of the previous start must not block the port. With UDP, the option would share the
+    // port.
     socket.set_reuse_address(kind == Type::STREAM)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

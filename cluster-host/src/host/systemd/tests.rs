@@ -99,8 +99,8 @@ async fn sends_to_an_abstract_socket_address() {
     assert_eq!(manager.message().await, "STOPPING=1\nSTATUS=stopping");
 }
 
-/// The message about the start of a reload contains its monotonic time. A refused reload is shown until the next one
-/// succeeds.
+/// The message about the start of a reload contains its monotonic time. A refused reload is shown until the
+/// next one succeeds.
 #[tokio::test]
 async fn reports_start_reloads_and_nothing_after_the_stop() {
     let directory = tempfile::tempdir().unwrap();

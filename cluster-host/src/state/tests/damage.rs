@@ -31,8 +31,8 @@ fn files(directory: &Path, extension: &str) -> Vec<std::ffi::OsString> {
     names
 }
 
-/// The journal is cut at each byte, as if the machine had stopped during a write. Only an incomplete first line starts a new
-/// epoch: it was on disk before the snapshot.
+/// The journal is cut at each byte, as if the machine had stopped during a write. Only an incomplete first
+/// line starts a new epoch: it was on disk before the snapshot.
 #[test]
 fn continues_after_an_incomplete_line() {
     let whole = tempfile::tempdir().unwrap();
@@ -62,7 +62,8 @@ fn continues_after_an_incomplete_line() {
     }
 }
 
-/// One bit is changed at a time. Either nothing is lost, or a new epoch starts. No event of a known epoch ever changes.
+/// One bit is changed at a time. Either nothing is lost, or a new epoch starts. No event of a known epoch
+/// ever changes.
 #[test]
 fn detects_each_changed_bit() {
     let whole = tempfile::tempdir().unwrap();

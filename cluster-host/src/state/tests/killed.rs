@@ -1,7 +1,8 @@
 //! A process that writes events is killed at random times.
 //!
-//! The process runs this test executable with the single test [`writes`]. It prints the events that a subscriber receives. No
-//! printed event may be lost. A hook of the process writes the events that it receives to a file.
+//! The process runs this test executable with the single test [`writes`]. It prints the events that a
+//! subscriber receives. No printed event may be lost. A hook of the process writes the events that it
+//! receives to a file.
 
 use std::{
     env,
@@ -193,7 +194,8 @@ fn start(directory: &Path, cursor: Option<Cursor>, seed: u64) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-/// Kills a process after `life`, measured from its first write, or from its start if `is_early`. Returns its output.
+/// Kills a process after `life`, measured from its first write, or from its start if `is_early`. Returns its
+/// output.
 fn kill(mut child: Child, life: Duration, is_early: bool) -> Vec<String> {
     let output = BufReader::new(child.stdout.take().unwrap());
     let (begin, begun) = mpsc::channel::<()>();

@@ -1,4 +1,5 @@
-//! The write queue in virtual time, without a disk or a thread. The expected transitions are those of its table.
+//! The write queue in virtual time, without a disk or a thread. The expected transitions are those of its
+//! table.
 
 use std::{io, time::Instant};
 

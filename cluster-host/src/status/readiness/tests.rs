@@ -18,8 +18,8 @@ fn unreported(name: &str) -> Topology {
     unreported
 }
 
-/// Checks the readiness with members that are up (`a`), up with an unknown connection (`a?`), or down (`a-`). The local
-/// node is `a@h`.
+/// Checks the readiness with members that are up (`a`), up with an unknown connection (`a?`), or down (`a-`).
+/// The local node is `a@h`.
 fn check(readiness: &Readiness, members: &str, topologies: &[Topology]) -> Result<String, String> {
     check_at(readiness, members, topologies, true)
 }

@@ -58,7 +58,8 @@ pub(crate) fn wait_until_closed(socket: &UnixStream) {
     }
 }
 
-/// Ends a connection with keepalives after `limit` without an answer. That is the time of `_keepalives` attempts.
+/// Ends a connection with keepalives after `limit` without an answer. That is the time of `_keepalives`
+/// attempts.
 pub(crate) fn limit_silence(socket: &Socket, limit: Duration, _keepalives: u32) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(limit))
 }

@@ -17,8 +17,9 @@ use tracing::warn;
 /// The newest version of Landlock whose restrictions are used. Older kernels apply those that they know.
 const LANDLOCK: ABI = ABI::V9;
 
-/// Files and directories that every program needs: libraries, programs, settings, certificates, and information about
-/// the system. Of `/proc`, only the own process is included, because others have secrets in their environment.
+/// Files and directories that every program needs: libraries, programs, settings, certificates, and
+/// information about the system. Of `/proc`, only the own process is included, because others have secrets in
+/// their environment.
 const SYSTEM_PATHS: [&str; 19] = [
     "/usr",
     "/lib",
@@ -41,8 +42,8 @@ const SYSTEM_PATHS: [&str; 19] = [
     "/run/secrets/eks.amazonaws.com",
 ];
 
-/// Restricts this process, which must have only one thread. Kernels without Landlock do not restrict the access to
-/// files.
+/// Restricts this process, which must have only one thread. Kernels without Landlock do not restrict the
+/// access to files.
 pub(crate) fn confine(read: &[PathBuf], write: &[PathBuf], plugin: Option<&File>) -> io::Result<()> {
     // Otherwise `top` would show the name `exe`.
     set_name(c"cluster-plugin")?;
@@ -63,8 +64,8 @@ fn restrict_files(
     ruleset = allow(ruleset, writable.iter().cloned(), write)?;
     ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
     if let Some(plugin) = plugin {
-        // The dynamic loader opens the file again by its descriptor. For a sealed copy there can be no rule, because it
-        // is in no file system, and it needs none.
+        // The dynamic loader opens the file again by its descriptor. For a sealed copy there can be no rule,
+        // because it is in no file system, and it needs none.
         let rule = PathBeneath::new(plugin, AccessFs::ReadFile);
         if let Ok(Ok(allowed)) = ruleset.try_clone().map(|copy| copy.add_rule(rule)) {
             ruleset = allowed;
@@ -87,7 +88,8 @@ fn allow(
     Ok(ruleset)
 }
 
-/// Returns the directory of the real `resolv.conf`. The directory is allowed, because programs replace the file.
+/// Returns the directory of the real `resolv.conf`. The directory is allowed, because programs replace the
+/// file.
 fn resolver_directory() -> Option<PathBuf> {
     fs::canonicalize("/etc/resolv.conf").ok()?.parent().map(Path::to_owned)
 }

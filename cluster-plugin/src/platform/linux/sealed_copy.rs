@@ -1,7 +1,8 @@
 //! Copies a file into memory and seals the copy.
 //!
-//! Other processes can write to a plugin file at any time. If the configuration lists the allowed contents, the file is
-//! therefore copied first, and the copy is checked and loaded. The kernel rejects every write to a sealed copy.
+//! Other processes can write to a plugin file at any time. If the configuration lists the allowed contents,
+//! the file is therefore copied first, and the copy is checked and loaded. The kernel rejects every write to
+//! a sealed copy.
 
 use std::{
     fs::File,
@@ -14,7 +15,8 @@ use rustix::{
     io::Errno,
 };
 
-/// Maximum number of attempts to seal a copy. While a page of the copy is in use, the kernel waits 150 ms in each.
+/// Maximum number of attempts to seal a copy. While a page of the copy is in use, the kernel waits 150 ms in
+/// each.
 const SEAL_ATTEMPTS_MAX: u32 = 20;
 
 /// Returns a copy of at most `bytes_max` bytes that no process can change.
@@ -37,8 +39,8 @@ fn seal(copy: &File) -> Result<(), Errno> {
     fcntl_add_seals(copy, seals)
 }
 
-/// Returns an empty file in memory, without the right to execute it. Such files are allowed where `vm.memfd_noexec`
-/// forbids others, and the dynamic loader can still map them.
+/// Returns an empty file in memory, without the right to execute it. Such files are allowed where
+/// `vm.memfd_noexec` forbids others, and the dynamic loader can still map them.
 fn memfd() -> Result<OwnedFd, Errno> {
     const NAME: &str = "cluster-host-plugin";
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;

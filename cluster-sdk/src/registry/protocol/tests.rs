@@ -220,7 +220,8 @@ fn an_outage_causes_few_connections() {
     assert!((400..1_100).contains(&world.connections), "{}", world.connections);
 }
 
-/// Each node notices a failover at its own time: after its next operation has timed out, and after its back-off.
+/// Each node notices a failover at its own time: after its next operation has timed out, and after its
+/// back-off.
 #[test]
 fn nodes_that_return_late_from_an_outage_are_not_silent() {
     let mut world = World::new(3);
@@ -322,8 +323,8 @@ fn a_killed_node_is_down_and_a_stopped_node_is_removed() {
     assert!(took <= INTERVAL, "{took:?}");
 }
 
-/// Without a notification, a change is found after one interval. With one, immediately, but not more often than
-/// every 20 ms.
+/// Without a notification, a change is found after one interval. With one, immediately, but not more often
+/// than every 20 ms.
 #[test]
 fn notifications_cause_lists() {
     let now = start().instant;
@@ -341,7 +342,8 @@ fn notifications_cause_lists() {
     assert_eq!(protocol.poll_operation(later), Some(StoreOperation::List));
 }
 
-/// PostgreSQL 15 with `idle_session_timeout`, and Redis 7 with `timeout`, close connections between two heartbeats.
+/// PostgreSQL 15 with `idle_session_timeout`, and Redis 7 with `timeout`, close connections between two
+/// heartbeats.
 #[test]
 fn only_the_second_failure_is_an_outage() {
     let now = start().instant;

@@ -80,7 +80,8 @@ fn changes_are_reported_immediately_and_renewals_together() {
     assert_eq!(script.at(305).report(), "+[Ok(c@h{})] -[]");
 }
 
-/// A leave message takes effect immediately. Late messages of that incarnation and of earlier ones are ignored.
+/// A leave message takes effect immediately. Late messages of that incarnation and of earlier ones are
+/// ignored.
 #[test]
 fn late_messages_of_an_ended_incarnation_are_ignored() {
     let mut script = Script::new();
@@ -151,8 +152,8 @@ fn the_earlier_of_two_daemons_with_the_same_name_returns() {
     }
 }
 
-/// libcluster's heartbeats have no incarnation. A BEAM node that sends them under the name of its daemon does not
-/// prolong the time in which the daemon's earlier incarnations are ignored.
+/// libcluster's heartbeats have no incarnation. A BEAM node that sends them under the name of its daemon does
+/// not prolong the time in which the daemon's earlier incarnations are ignored.
 #[test]
 fn heartbeats_of_libcluster_do_not_prolong_the_time() {
     let mut script = Script::new();
@@ -173,8 +174,8 @@ fn a_node_that_was_silent_is_new_again() {
     assert_eq!(script.at(60_001).alive("a@h", Some(1), ""), PeerUpdate::New);
 }
 
-/// The heartbeats of a BEAM node, which libcluster sends, do not hide the attributes that its daemon sends. After the
-/// daemon has left, they are reported alone.
+/// The heartbeats of a BEAM node, which libcluster sends, do not hide the attributes that its daemon sends.
+/// After the daemon has left, they are reported alone.
 #[test]
 fn libcluster_next_to_a_daemon_does_not_hide_its_attributes() {
     let mut script = Script::new();
@@ -242,7 +243,8 @@ fn the_number_of_different_names_is_limited() {
     assert_eq!(script.alive("a@h", Some(2), ""), PeerUpdate::New);
 }
 
-/// The time-out of each node depends on the interval in its heartbeats. The reported time to live fits all nodes.
+/// The time-out of each node depends on the interval in its heartbeats. The reported time to live fits all
+/// nodes.
 #[test]
 fn intervals_and_time_outs_grow_with_the_cluster() {
     let config = Config { heartbeat_interval: ConfigDuration::from_secs(1), ..Config::default() };
@@ -292,7 +294,8 @@ fn silent_nodes_are_removed_from_memory() {
 }
 
 proptest! {
-    /// This applies to messages in any order within 10 s. After a leave message, that incarnation cannot return.
+    /// This applies to messages in any order within 10 s. After a leave message, that incarnation cannot
+    /// return.
     #[test]
     fn last_report_is_the_highest_incarnation(
         steps in prop::collection::vec((any::<bool>(), 0_u64..6, 0_u64..100), 1..25),

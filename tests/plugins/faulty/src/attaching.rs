@@ -9,7 +9,8 @@ use serde::Deserialize;
 /// Interval between two reads of the file.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Reports the state of the local node from a file. It connects to each node immediately, and never disconnects one.
+/// Reports the state of the local node from a file. It connects to each node immediately, and never
+/// disconnects one.
 #[derive(Debug)]
 pub struct Attaching;
 

@@ -1,4 +1,5 @@
-//! The built-in connector `tcp` in a plugin file. Its name is `tcp-from-file`, so that it does not replace `tcp`.
+//! The built-in connector `tcp` in a plugin file. Its name is `tcp-from-file`, so that it does not replace
+//! `tcp`.
 
 use cluster_plugin::connectors::{Tcp, TcpConfig};
 use cluster_sdk::{ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Result};
