@@ -110,7 +110,7 @@ impl Membership {
         let mut was_up = old.is_some_and(|old| matches!(old.state, MemberState::Up | MemberState::Down));
         for topology in self.topologies.values() {
             let Some(reported) = topology.get(name) else { continue };
-            incarnation = incarnation.or_else(|| reported.node.incarnation());
+            incarnation = incarnation.or_else(|| observed.incarnation(reported, topology.ttl.is_some()));
             for address in reported.node.addresses() {
                 if !addresses.contains(&address) {
                     addresses.push(address);

@@ -26,7 +26,9 @@ impl Membership {
         observed.node = observation.node.or_else(|| observed.node.take().filter(is_kept));
         let is_back = before.liveness.is_some() && !before.is_available() && observed.is_available();
         let recovery = if is_back { Recovery::Ready } else { Recovery::None };
-        self.update(name, recovery, &Cause::default(), now);
+        let incarnation = |it: &Observed| it.node.as_ref().and_then(Node::incarnation);
+        let has_restarted = incarnation(&before) != incarnation(observed);
+        self.update(name, recovery, &Cause { has_restarted, ..Cause::default() }, now);
         self.resume_attempts(now);
         self.finish(now);
     }

@@ -21,6 +21,13 @@ impl Observed {
         self.is_alive() && self.node.as_ref().is_some_and(Node::is_available)
     }
 
+    /// Returns the incarnation of a reported node. If the node `announces` itself, the failure detector has the
+    /// same numbers, and may find a restart first. The later heartbeat must not look like another restart.
+    pub(super) fn incarnation(&self, reported: &ReportedNode, announces: bool) -> Option<u64> {
+        let answering = self.node.as_ref().filter(|_| announces && self.is_alive());
+        Some(reported.node.incarnation()?.max(answering.and_then(Node::incarnation).unwrap_or(0)))
+    }
+
     /// Returns the current form of a report. If the node wrote the report itself, the failure detector has
     /// the same description, and repairs lost changes sooner.
     pub(super) fn current<'a>(&'a self, reported: &'a ReportedNode) -> &'a Node {

@@ -7,7 +7,11 @@ use super::{
     scenario::{Connect, Scenario, TTL},
     script::nodes,
 };
-use crate::view::{Changes, Report, View};
+use crate::{
+    event::EventKind,
+    observation::Liveness,
+    view::{Changes, Report, View},
+};
 
 /// The same list again changes nothing. A changed attribute causes `node_updated`.
 #[test]
@@ -329,4 +333,24 @@ fn a_node_that_leaves_one_part_stays_while_another_part_reports_it() {
     cluster.report(leave(None, "c"));
     cluster.check("d");
     assert!(cluster.membership.snapshot().is_complete(), "a report without a part adds no part");
+}
+
+/// Rule 7: a node that restarts passes through `down` once, whichever source is the first to report it.
+#[test]
+fn a_restart_that_two_sources_report_has_one_pair_of_events() {
+    for (was_dead, is_detector_first) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut cluster = Scenario::with_heartbeats(Connect::None, "a/1");
+        cluster.observe("a/1", Liveness::Alive, None);
+        if was_dead {
+            cluster.observe("a/1", Liveness::Stopped, None);
+        }
+        if is_detector_first {
+            cluster.observe("a/2", Liveness::Alive, None);
+        }
+        cluster.beat("a/2");
+        cluster.observe("a/2", Liveness::Alive, None);
+        cluster.check("a");
+        let events = [EventKind::NodeDown, EventKind::NodeUp].map(|kind| cluster.count(kind, "a"));
+        assert_eq!(events, [1, 1], "was dead: {was_dead}, the detector is first: {is_detector_first}");
+    }
 }
