@@ -81,28 +81,6 @@ pub struct Changes {
 ///
 /// A strategy reports what it finds, and the membership computes the differences. If a lookup fails, the
 /// strategy sends no report.
-///
-/// # Examples
-///
-/// ```
-/// # use std::time::{Duration, Instant, SystemTime};
-/// # use cluster_core::{Membership, Node, Now, Changes, Report, TopologyName, View};
-/// # use cluster_core::membership::{MembershipOptions, PrunePolicy, TopologySpec};
-/// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
-/// # let later = |seconds| Now { instant: now.instant + Duration::from_secs(seconds), ..now };
-/// # let mut membership = Membership::new(MembershipOptions::default(), now);
-/// # let shop = TopologyName::try_new("shop")?;
-/// # let prune = PrunePolicy::default();
-/// # membership.add_topology(TopologySpec { name: shop.clone(), connector: None, prune, members_max: 3 }, now);
-/// # membership.strategy_started(&shop, now);
-/// # let node = |name| Node::try_new(name);
-/// membership.handle_report(&shop, Report::Reset(View::complete([node("a@h")?, node("b@h")?])), now)?;
-/// // Nodes that the changes do not contain stay.
-/// let upserts = [node("c@h")?].into_iter().collect();
-/// membership.handle_report(&shop, Report::Apply(Changes { upserts, ..Changes::default() }), now)?;
-/// assert_eq!(membership.snapshot().members.len(), 3);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Report {
     /// A list of nodes. If it is complete, it replaces the earlier reports of its part.

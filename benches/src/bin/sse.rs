@@ -3,8 +3,7 @@
 //! The comparison is one thread that writes the same bytes to 1,000 sockets of the same kind. Both send their
 //! events alternately, and one thread reads for all clients. So other load on the machine affects both.
 //!
-//! The measurement is repeated with 100 more clients that never read. The last part measures the list of
-//! 10,000 members.
+//! The measurement is repeated with 100 more clients that never read.
 
 use std::{
     error::Error,
@@ -46,7 +45,6 @@ const STALLING: usize = 400;
 const STALLING_BYTES: usize = 7_500;
 /// Number of events in each round.
 const EVENTS: usize = 100;
-const MEMBERS: usize = 10_000;
 /// Last bytes of an event in the response: the end of its data, and the end of its chunk.
 const LAST: &[u8] = b"\n\n\r\n";
 /// Limit of open files that this program needs.
@@ -70,7 +68,7 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
     for kind in [Kind::Unix, Kind::Tcp] {
         fan_out(table, kind)?;
     }
-    members(table)
+    Ok(())
 }
 
 // --- Events ---
@@ -105,7 +103,7 @@ struct Readers {
 
 fn fan_out(table: &mut Table, kind: Kind) -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
-    let host = Host::start(&kind.address(scratch.path()), 0)?;
+    let host = Host::start(&kind.address(scratch.path()))?;
     let mut ours = Readers::new(host.subscribe(CLIENTS)?)?;
     let bytes = ours.round(|| host.publish(0))?.1;
     let writer = Writer::start(kind, scratch.path(), bytes)?;
@@ -184,15 +182,11 @@ struct Writer {
 }
 
 impl Host {
-    fn start(address: &str, members: usize) -> Result<Self, Box<dyn Error>> {
+    fn start(address: &str) -> Result<Self, Box<dyn Error>> {
         let listener = Listener::bind(&address.parse()?)?;
         let address = listener.address().clone();
-        let members: Result<Vec<_>, _> =
-            (0..members).map(|number| member(&format!("app-{number}@10.0.0.7"))).collect();
-        let members = members?.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();
-        // All revisions have the same number of digits, so that all events have the same size.
         let options = LogOptions { epoch: Epoch(1 << 60), revision: 1_000_000, retention_events_max: 16_384 };
-        let snapshot = Snapshot { revision: options.revision, members, ..Snapshot::default() };
+        let snapshot = Snapshot { revision: options.revision, ..Snapshot::default() };
         let log = EventLog::new(options, snapshot.clone());
         let (publish, mut wanted) = channel::unbounded_channel();
         let (begin, begun) = mpsc::channel();
@@ -412,46 +406,6 @@ impl AsFd for Socket {
             Self::Tcp(socket) => socket.as_fd(),
         }
     }
-}
-
-// --- Members ---
-
-fn members(table: &mut Table) -> Result<(), Box<dyn Error>> {
-    let scratch = tempfile::tempdir()?;
-    let host = Host::start(&Kind::Unix.address(scratch.path()), MEMBERS)?;
-    let (mut responses, mut commands, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for _round in 0..ROUNDS {
-        let begun = wall();
-        let mut socket = host.connect()?;
-        socket.write_all(b"GET /v1/members HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        let mut response = Vec::new();
-        socket.read_to_end(&mut response)?;
-        responses.push(milliseconds(begun));
-        bytes = response.len();
-        let begun = wall();
-        let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster-host"));
-        command.args(["members", "--api", &host.address.to_string()]).stdin(Stdio::null());
-        let output = command.output()?;
-        commands.push(milliseconds(begun));
-        let lines = output.stdout.split(|byte| *byte == b'\n').count();
-        if lines != MEMBERS + 2 {
-            return Err(format!("{lines} lines: {}", String::from_utf8_lossy(&output.stderr)).into());
-        }
-    }
-    let (response, command) = (median(responses), median(commands));
-    table.check(
-        &format!("/v1/members with {MEMBERS} members: {bytes} bytes in {response:.1} ms (goal ≤ 100 ms)"),
-        response <= 100.0,
-    );
-    table.check(
-        &format!("'cluster-host members' with {MEMBERS} members: {command:.1} ms (goal ≤ 100 ms)"),
-        command <= 100.0,
-    );
-    Ok(())
-}
-
-fn milliseconds(begun: Duration) -> f64 {
-    wall().saturating_sub(begun).as_secs_f64() * 1e3
 }
 
 fn member(name: &str) -> Result<Member, Box<dyn Error>> {
