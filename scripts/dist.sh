@@ -129,6 +129,9 @@ if [[ $system == linux ]]; then
     # [package.metadata.deb] in cluster-host/Cargo.toml lists the files of the package.
     cargo deb --quiet --package cluster-host --no-build --no-strip --target "$target" --maintainer "$maintainer" --output dist/ >/dev/null
 fi
+# The program in bin/ finds its plugins here, wherever the archive is unpacked.
+mkdir -p "$stage/lib/cluster-host"
+mv "$stage/plugins" "$stage/lib/cluster-host/"
 scripts/archive.py "$stage" "dist/cluster-host-$version-$target.tar.gz"
 scripts/archive.py "$bundle" "dist/cluster-host-bundle-$version-$arch-$system.tar.gz"
 rm -rf "$stage" "$bundle" dist/debian

@@ -16,6 +16,8 @@ use crate::{
     lan::Lan,
 };
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 const ALICE: &str = "alice@127.0.0.1";
 const BOB: &str = "bob@127.0.0.1";
 
@@ -183,7 +185,8 @@ fn plugins_lock_writes_the_lock_file() {
     assert_eq!(code, Some(0), "{out}");
     let lines: Vec<&str> = out.lines().collect();
     assert!(
-        lines[0].starts_with("plugin-faulty 0.1.0 ") && lines[1].starts_with("strategy-gossip 0.1.0 "),
+        lines[0].starts_with(&format!("plugin-faulty {VERSION} "))
+            && lines[1].starts_with(&format!("strategy-gossip {VERSION} ")),
         "{out}"
     );
     assert_eq!(lines[2..], ["DIR/plugins.lock is written"]);
@@ -205,19 +208,22 @@ fn plugins_lock_writes_the_lock_file() {
     let (_, text) = fixture.run(&["plugins"]);
     assert!(
         text.ends_with(&format!(
-            "PLUGINS/{GOSSIP}: strategy-gossip 0.1.0: strategies gossip, authenticated_gossip; locked\n"
+            "PLUGINS/{GOSSIP}: strategy-gossip {VERSION}: strategies gossip, authenticated_gossip; locked\n"
         )),
         "{text}"
     );
 
-    replace(&fixture.file(GOSSIP), "0.2.0");
+    replace(&fixture.file(GOSSIP), "99.99.99");
     fs::write(fixture.path("plugins.lock.minisig"), "of before").unwrap();
     let (_, out) = fixture.lock(&["--add"]);
     let lines: Vec<&str> = out.lines().collect();
-    assert!(lines[1].starts_with("strategy-gossip 0.2.0 ") && !lines[1].ends_with(", of before"), "{out}");
-    assert!(lines[2].starts_with("strategy-gossip 0.1.0 ") && lines[2].ends_with(", of before"), "{out}");
+    assert!(lines[1].starts_with("strategy-gossip 99.99.99 ") && !lines[1].ends_with(", of before"), "{out}");
+    assert!(
+        lines[2].starts_with(&format!("strategy-gossip {VERSION} ")) && lines[2].ends_with(", of before"),
+        "{out}"
+    );
     assert_eq!(lines[4], "the lock file needs a new signature; run minisign -S -m DIR/plugins.lock");
-    for version in ["0.2.0", "0.1.0"] {
+    for version in ["99.99.99", VERSION] {
         replace(&fixture.file(GOSSIP), version);
         assert_eq!(fixture.listed()[1]["trust"], "locked", "{version}");
     }

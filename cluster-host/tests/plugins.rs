@@ -22,6 +22,8 @@ use cluster_plugin::{LockFile, inspect_and_hash};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// Returns a directory with the file of `plugin-faulty`, which Cargo puts next to the test executable because
 /// it is a dev-dependency.
 fn plugin_directory() -> TempDir {
@@ -70,12 +72,12 @@ fn plugins_lists_each_file_without_loading_it() {
     let root = directory.path().to_str().unwrap();
     let list = plugins(&["--plugins", root]).replace(root, "DIR");
     let [builtin, bad, good] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
-    assert_eq!(builtin, "(built in): cluster-plugin 0.1.0: connectors tcp, exec, stdio");
+    assert_eq!(builtin, format!("(built in): cluster-plugin {VERSION}: connectors tcp, exec, stdio"));
     assert_eq!(
         bad,
         "DIR/bad.so: rejected: not a shared library: it starts with \"text\"; remove it from the plugin directory"
     );
-    assert!(good.starts_with("DIR/good.so: plugin-faulty 0.1.0: strategies "), "{good}");
+    assert!(good.starts_with(&format!("DIR/good.so: plugin-faulty {VERSION}: strategies ")), "{good}");
 
     let json: Value = serde_json::from_str(&plugins(&["--json", "--plugins", root])).unwrap();
     let [builtin, bad, good] = json["plugins"].as_array().unwrap().as_slice() else { panic!("{json}") };
@@ -91,11 +93,14 @@ fn strategies_lists_names_and_describes_options() {
     let directory = plugin_directory();
     let root = directory.path().to_str().unwrap();
     let list = strategies(&["--plugins", root]);
-    let tcp = ["connector", "tcp", "cluster-plugin", "0.1.0", "(built", "in)"];
+    let tcp = ["connector", "tcp", "cluster-plugin", VERSION, "(built", "in)"];
     assert!(list.lines().any(|line| line.split_whitespace().eq(tcp)), "{list}");
     assert!(list.lines().any(|line| line.starts_with("strategy ") && line.ends_with("/good.so")), "{list}");
     let tcp = strategies(&["--plugins", root, "tcp"]);
-    assert!(tcp.starts_with("connector tcp, plugin cluster-plugin 0.1.0 (built in)\n"), "{tcp}");
+    assert!(
+        tcp.starts_with(&format!("connector tcp, plugin cluster-plugin {VERSION} (built in)\n")),
+        "{tcp}"
+    );
     for option in ["dead_after ", "port "] {
         assert!(tcp.lines().any(|line| line.starts_with(option)), "{tcp}");
     }

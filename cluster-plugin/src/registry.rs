@@ -280,7 +280,11 @@ impl PluginRegistry {
         if let Some((other, _)) = exports.iter().find(|(export, _)| export.name == name) {
             reasons.push(format!("{name:?} is a {}", other.kind));
         }
-        reasons.extend(self.directory_error().map(ToString::to_string));
+        if self.is_static && self.files().is_empty() {
+            reasons.push(RejectReason::StaticProgram.to_string());
+        } else {
+            reasons.extend(self.directory_error().map(ToString::to_string));
+        }
         let rejected: Vec<_> = self.files().iter().filter_map(|file| file.result.as_ref().err()).collect();
         for RejectedPlugin { path, reason } in rejected.iter().take(REJECTED_SHOWN_MAX) {
             reasons.push(format!("{} is not loaded: {reason}", path.display()));

@@ -291,10 +291,10 @@ start(#state{members = Members} = State) ->
     Options = cluster_host_secret:reveal(State#state.options),
     Cookie = case cluster_host_config:uses_cookie(Options) of true -> cluster_host_secret:hide(erlang:get_cookie()); false -> undefined end,
     Started = State#state{started = erlang:monotonic_time(millisecond), local = node(), cookie = Cookie},
-    {Program, Plugins} = cluster_host_config:program(Options),
+    {Program, Arguments} = cluster_host_config:program(Options),
     %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
     Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
-    Settings = [{args, ["run", "--stdio", "--plugins", Plugins]}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
+    Settings = [{args, Arguments}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
     try
         Message = cluster_host_config:start_message(Options),
         Running = Started#state{port = open_port({spawn_executable, Program}, Settings)},

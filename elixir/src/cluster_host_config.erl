@@ -27,8 +27,6 @@
     disconnect => {erlang, disconnect_node, []},
     list_nodes => {erlang, nodes, [connected]}
 }).
-%% Directory of the plugins in the Debian package.
--define(PLUGIN_DIRECTORY, "/usr/lib/cluster-host/plugins").
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS, [name, program, plugin_directory, start_timeout, start_cookie]).
 %% Options for which `[]` is an empty table, and no empty list.
@@ -82,21 +80,22 @@ is_idle(Options) ->
 applies(Warning, Options) ->
     string:find(Warning, "topologies: without a topology") =:= nomatch orelse delegated(Options) =:= [].
 
-%% Returns the program and the directory of further plugins. The program of this package has the plugins of
-%% cluster-host.
--spec program(map()) -> {file:filename_all(), file:filename_all()}.
+%% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
+%% installed program finds its own.
+-spec program(map()) -> {file:filename_all(), [file:filename_all()]}.
 program(Options) ->
     Included = filename:join(priv_directory(), "cluster-host"),
-    {Program, Plugins} =
+    Defaults =
         case filelib:is_regular(Included) of
-            true -> {Included, filename:join(priv_directory(), "plugins")};
-            false -> {"cluster-host", ?PLUGIN_DIRECTORY}
+            true -> #{program => Included, plugin_directory => filename:join(priv_directory(), "plugins")};
+            false -> #{program => "cluster-host"}
         end,
-    #{program := Name, plugin_directory := Directory} = maps:merge(#{program => Program, plugin_directory => Plugins}, Options),
+    #{program := Name} = Chosen = maps:merge(Defaults, Options),
+    Arguments = ["run", "--stdio" | [Word || #{plugin_directory := Path} <- [Chosen], Word <- ["--plugins", Path]]],
     %% A name without a directory is searched on the PATH.
     case os:find_executable(unicode:characters_to_list(Name)) of
-        false -> {Name, Directory};
-        Path -> {Path, Directory}
+        false -> {Name, Arguments};
+        Found -> {Found, Arguments}
     end.
 
 priv_directory() ->

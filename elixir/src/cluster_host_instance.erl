@@ -83,10 +83,10 @@ checked_options(Argument) ->
 %% Returns the errors that cluster-host finds.
 check(Options) ->
     Line = [cluster_host_json:encode((cluster_host_config:start_message(Options))#{check => true, incarnation => 0}), $\n],
-    {Program, Plugins} = cluster_host_config:program(Options),
+    {Program, Arguments} = cluster_host_config:program(Options),
     %% The end of a port must not end the caller, or leave messages in its mailbox.
     {Pid, Monitor} = spawn_monitor(fun() ->
-        try open_port({spawn_executable, Program}, [{args, ["run", "--stdio", "--plugins", Plugins]}, binary, exit_status]) of
+        try open_port({spawn_executable, Program}, [{args, Arguments}, binary, exit_status]) of
             Port ->
                 Port ! {self(), {command, Line}},
                 exit(output(Port, []))

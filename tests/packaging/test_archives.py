@@ -44,7 +44,7 @@ class Archives(Lab):
             installed = self.directory / debian
             run("dpkg-deb", "--extract", package, installed)
             run("cmp", archive / "bin/cluster-host", installed / "usr/bin/cluster-host")
-            self.assertEqual(files(archive / "plugins"), files(installed / "usr/lib/cluster-host/plugins"))
+            self.assertEqual(files(archive / "lib/cluster-host/plugins"), files(installed / "usr/lib/cluster-host/plugins"))
             self.assertEqual(files(archive / "docs"), files(REPOSITORY / "docs"))
             self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
 
@@ -61,7 +61,7 @@ class Archives(Lab):
             program = [*emulator, archive / "bin/cluster-host"]
             config = write(archive / "cluster.toml", CONFIG.replace("NODE", node))
             socket = f"unix:{archive}/api.sock"
-            self.start(arch, *program, "run", "--config", config, "--plugins", archive / "plugins", "--listen", socket)
+            self.start(arch, *program, "run", "--config", config, "--listen", socket)
             commands[node] = [*program, "members", "--api", socket]
         self.expect_cluster(commands)
 
@@ -76,7 +76,7 @@ class Archives(Lab):
 
     def test_the_static_program_reports_that_it_cannot_load_plugin_files(self):
         root, program = self.static_root(NATIVE)
-        (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "plugins").rename(root / "plugins")
+        (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "lib/cluster-host/plugins").rename(root / "plugins")
         result = subprocess.run([*program, "plugins", "--plugins=/plugins"], capture_output=True, text=True)
         self.assertIn("is linked statically, and cannot load plugin files", result.stdout + result.stderr)
 

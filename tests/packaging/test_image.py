@@ -24,7 +24,7 @@ class Image(Lab):
             root, _ = self.build(arch)
             archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
             run("cmp", archive / "bin/cluster-host", root / "usr/bin/cluster-host")
-            run("diff", "--recursive", archive / "plugins", root / "usr/lib/cluster-host/plugins")
+            run("diff", "--recursive", archive / "lib/cluster-host/plugins", root / "usr/lib/cluster-host/plugins")
             writable = run("find", root, "-uid", "65532", "-printf", "%P %m\n")
             self.assertEqual(sorted(writable.splitlines()), ["run/cluster-host 700", "var/lib/cluster-host 700"])
 

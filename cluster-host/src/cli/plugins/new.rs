@@ -171,7 +171,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     if let Sdk::Version(version) = sdk {
         writeln!(
             out,
-            "The project needs cluster-sdk {version} from crates.io. To use a checkout, pass --sdk PATH."
+            "The project needs cluster-sdk {version} from crates.io. If it is not there, or to use a checkout, pass --sdk PATH."
         )?;
     }
     Ok(ExitCode::SUCCESS)
