@@ -38,7 +38,7 @@ use kube::{
 use serde_json::{Value, json};
 use test_apiserver::{
     ApiServer, SeenRequest, Served, ServiceAccount,
-    objects::{SLICE_ENDPOINTS_MAX, nth_address, nth_endpoint, slice, slices_of},
+    objects::{SLICE_ENDPOINTS_MAX, nth_endpoint, slice, slices_of},
 };
 
 /// Numbers of pods of a small and of a large Service.

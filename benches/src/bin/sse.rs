@@ -14,7 +14,7 @@ use std::{
         unix::net::{UnixListener, UnixStream},
     },
     path::Path,
-    process::{Command, ExitCode, Stdio},
+    process::ExitCode,
     sync::{Arc, mpsc},
     thread,
     time::{Duration, SystemTime},
