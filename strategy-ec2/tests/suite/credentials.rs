@@ -232,8 +232,13 @@ fn expired_credentials_are_an_error_until_they_are_renewed() {
 #[test]
 fn the_policy_of_the_guide_is_sufficient() {
     let cloud = Cloud::start();
-    let policy =
-        include_str!("../../../docs/strategies/aws.md").split_once("```json\n").unwrap().1.split_once("```").unwrap().0;
+    let policy = include_str!("../../../docs/strategies/aws.md")
+        .split_once("```json\n")
+        .unwrap()
+        .1
+        .split_once("```")
+        .unwrap()
+        .0;
     cloud.run("eu-west-1", 3, &[]);
     cloud.call_ecs("eu-west-1", "CreateCluster", &json!({ "clusterName": "production" }));
     cloud.run_tasks("eu-west-1", "shop", 2);

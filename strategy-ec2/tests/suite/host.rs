@@ -98,7 +98,9 @@ fn program() -> PathBuf {
 /// The tests of the guide cannot run these blocks, because they do not have this plugin.
 #[test]
 fn the_configurations_of_the_guide_start() {
-    let blocks = include_str!("../../../docs/strategies/aws.md").split("```").filter(|block| block.starts_with("toml"));
+    let blocks = include_str!("../../../docs/strategies/aws.md")
+        .split("```")
+        .filter(|block| block.starts_with("toml"));
     let config: String = blocks.map(|block| block.split_once('\n').unwrap().1).collect();
     let daemon = Daemon::start(&config);
     let end = Instant::now() + DEADLINE;
