@@ -110,6 +110,11 @@ sim: export PROPTEST_CASES ?= 1000
 sim: ## Simulate large clusters, and 1,000 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
 
+.PHONY: sim-random
+sim-random: export PROPTEST_CASES ?= 300
+sim-random: ## Simulate 300 clusters with random faults
+	$(CARGO) test --profile sim --package simulation --test random -- --ignored
+
 .PHONY: fuzz
 fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
 	scripts/setup-tests.sh fuzz

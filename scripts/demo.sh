@@ -212,6 +212,7 @@ tee -a "$dir/alice.toml" <<TOML | sed "s/^./    $dim&/; s/\$/$plain/"
 strategy = "exec"
 config = { command = ["printf", 'dave@127.0.0.2\\nerin@127.0.0.3'] }
 connect = "none"
+failure_detector = false # these machines have no daemon
 TOML
 report alice "found dave" node_up dave
 report alice "found erin" node_up erin

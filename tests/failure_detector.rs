@@ -30,11 +30,11 @@ fn wait_liveness(hosts: &[Host], node: &str, liveness: &str) {
 }
 
 #[track_caller]
-fn wait_state(hosts: &[Host], node: &str, state: &str, reason: &str) {
+fn wait_state(hosts: &[Host], node: &str, state: &str, code: &str) {
     for host in hosts {
-        host.wait(&format!("{node} {state}: {reason}"), |view| {
+        host.wait(&format!("{node} {state}: {code}"), |view| {
             view.state(node) == Some(state)
-                && view.members[node]["reason"].as_str().unwrap_or_default().contains(reason)
+                && view.members[node]["reason_code"].as_str().unwrap_or_default() == code
         });
     }
 }
@@ -49,12 +49,13 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
         wait_liveness(&hosts[..2], &nodes[2], "alive");
         lab.filter(3, "drop");
         hosts[2].kill();
-        wait_state(&hosts[..2], &nodes[2], "down", "cannot reach its machine");
+        wait_state(&hosts[..2], &nodes[2], "down", "unreachable");
 
         // The conclusion survives a restart of an observer.
         hosts[0].kill();
         hosts[0].restart_with_state();
         wait_liveness(&hosts[..1], &nodes[2], "unreachable");
+        wait_liveness(&hosts[..1], &nodes[1], "alive");
         assert_eq!(hosts[0].view().events_of("node_up", &nodes[2]).count(), 1, "only the first start");
 
         lab.filter(3, "");
@@ -73,13 +74,13 @@ fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
         wait_liveness(&hosts[1..], &nodes[0], "alive");
         nodes[1..].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));
         hosts[3].signal(Signal::STOP);
-        wait_state(&hosts[..3], &nodes[3], "down", "its daemon does not answer");
+        wait_state(&hosts[..3], &nodes[3], "down", "frozen");
         hosts[3].signal(Signal::CONT);
         wait_state(&hosts[..3], &nodes[3], "up", "");
         hosts[3].kill();
-        wait_state(&hosts[..3], &nodes[3], "down", "its daemon has ended");
+        wait_state(&hosts[..3], &nodes[3], "down", "stopped");
         hosts[2].terminate();
-        wait_state(&hosts[..2], &nodes[2], "down", "its daemon has ended");
+        wait_state(&hosts[..2], &nodes[2], "down", "left");
         let view = hosts[0].view();
         assert_eq!(
             view.events_of("node_down", &nodes[2]).last().unwrap()["member"]["state"],
@@ -91,7 +92,7 @@ fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_node_with_another_secret_stays_up_and_is_explained() {
+fn a_node_with_another_secret_is_not_up_and_is_explained() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let first = start(lab, 1, &plugins, (&nodes[0], &nodes), SECRET);
@@ -111,16 +112,16 @@ fn a_node_with_another_secret_stays_up_and_is_explained() {
         ] {
             let (_, text, _) = outcome(&first.cli(&command));
             assert!(
-                text.contains("has never answered the failure detector") && text.contains("same secret"),
+                text.contains("has not answered the failure detector") && text.contains("same secret"),
                 "{text}"
             );
         }
-        first.wait_up(&nodes);
+        wait_state(slice::from_ref(&first), &nodes[1], "discovered", "unanswered");
 
         // A list of secrets takes effect with a reload.
         let config = std::fs::read_to_string(second.config_file()).unwrap();
         std::fs::write(second.config_file(), config.replace("\"other\"", "[\"s\", \"other\"]")).unwrap();
-        wait_liveness(slice::from_ref(&first), &nodes[1], "alive");
+        first.wait_up(&nodes);
         assert_eq!(first.view().count("node_down"), 0);
     });
 }
@@ -142,8 +143,123 @@ fn attributes_and_draining_reach_the_nodes_of_a_fixed_list() {
             view.members.get(&nodes[1]).is_some_and(|it| it["attributes"] == expected)
         });
         second.cli("drain");
-        wait_state(slice::from_ref(&first), &nodes[1], "leaving", "");
+        wait_state(slice::from_ref(&first), &nodes[1], "leaving", "draining");
         second.cli("drain --cancel");
         first.wait_up(&nodes);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_daemon_that_is_cut_off_shows_that_it_is_isolated_and_stays_ready() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let [host, _other] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET));
+        let check = |is_isolated: bool| {
+            assert_eq!(host.members()["isolated"], is_isolated);
+            let metric = format!("\ncluster_isolated {}\n", u8::from(is_isolated));
+            assert!(host.client().get("/metrics").unwrap().body().contains(&metric));
+            for command in ["members", "events", &format!("explain {}", nodes[1])] {
+                assert_eq!(outcome(&host.cli(command)).1.contains("isolated"), is_isolated, "{command}");
+            }
+            assert_eq!(host.client().get("/ready").unwrap().status(), 200);
+        };
+        host.wait_up(&nodes);
+        check(false);
+        lab.filter(1, "drop");
+        wait_state(slice::from_ref(&host), &nodes[1], "down", "unreachable");
+        check(true);
+        lab.filter(1, "");
+        host.wait_up(&nodes);
+        assert_eq!(host.members()["isolated"], false);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn saved_members_do_not_count_after_a_power_cut() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let [mut first, second] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET));
+        first.wait_up(&nodes);
+        first.kill();
+        second.kill();
+        // The probe lasts longer than `wait`.
+        let config = std::fs::read_to_string(first.config_file()).unwrap();
+        std::fs::write(first.config_file(), format!("{config}timeout = \"10m\"\n")).unwrap();
+        first.restart_with_state();
+        first.wait_up(&nodes);
+        let (code, text, _) = outcome(&first.cli("wait --members 2 --timeout 2s"));
+        assert!(code == Some(1) && text.contains("has not answered since the daemon restarted"), "{text}");
+        assert_eq!(first.members()["unconfirmed"], serde_json::json!([nodes[1]]));
+
+        first.kill();
+        std::fs::write(first.config_file(), config).unwrap();
+        first.restart_with_state();
+        wait_state(slice::from_ref(&first), &nodes[1], "down", "unanswered");
+    });
+}
+
+/// Follows "Rollout" in `docs/operations/failure-detector.md`.
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn no_member_goes_down_in_a_rollout_of_the_failure_detector() {
+    lab::run(3, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let mut hosts: Vec<_> =
+            lab.all().map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), "")).collect();
+        let edit = |host: &Host, change: &dyn Fn(String) -> String| {
+            let config = std::fs::read_to_string(host.config_file()).unwrap();
+            test_support::write_file(&host.config_file(), &change(config));
+        };
+        for host in &mut hosts {
+            host.wait_up(&nodes);
+            host.terminate();
+            edit(host, &|config| config.replace("[node]", "failure_detector = false\n[node]") + SECRET);
+            host.restart_with_state();
+            host.wait_up(&nodes);
+        }
+        for (number, host) in hosts.iter().enumerate() {
+            edit(host, &|config| config.replace("failure_detector = false\n", ""));
+            for node in nodes.iter().filter(|node| **node != nodes[number]) {
+                wait_liveness(slice::from_ref(host), node, "alive");
+            }
+        }
+        for host in &hosts {
+            let history = outcome(
+                &host.cli(&format!("events --since {}:0", host.members()["epoch"].as_str().unwrap())),
+            )
+            .1;
+            assert!(history.contains("node_up") && !history.contains("node_down"), "{history}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn the_later_of_two_starts_is_the_member_and_a_restart_passes_through_down() {
+    lab::run(1, |lab| {
+        let plugins = Plugins::with(&[EPMD]);
+        let nodes = ["a@localhost", "b@localhost", "c@localhost"].map(str::to_owned);
+        let [first, second, earlier] =
+            nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
+        let observers = [first, second];
+        observers.iter().for_each(|host| host.wait_up(&nodes));
+        let later = start(lab, 1, &plugins, (&nodes[2], &nodes), SECRET);
+        later.wait_up(&nodes);
+        let incarnation = later.view().incarnation(&nodes[2]);
+        for host in &observers {
+            host.wait("the later start", |view| view.incarnation(&nodes[2]) == incarnation);
+        }
+        earlier.terminate();
+        // The leave message of the earlier start arrives before this change.
+        later.cli("attributes role=api");
+        for host in &observers {
+            host.wait("the change", |view| view.members[&nodes[2]]["attributes"]["role"] == "api");
+            let view = host.view();
+            let codes: Vec<_> =
+                view.events_of("node_down", &nodes[2]).map(|event| &event["reason_code"]).collect();
+            assert_eq!((codes, view.state(&nodes[2])), (vec![&"restarted".into()], Some("up")), "{view}");
+        }
     });
 }

@@ -69,7 +69,7 @@ fn json_output_has_the_documented_keys() {
     let (code, members, errors) = outcome(&alice.cli("members --json"));
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     let members: serde_json::Value = serde_json::from_str(&members).unwrap();
-    assert_eq!(keys(&members), "complete epoch members revision self");
+    assert_eq!(keys(&members), "complete epoch isolated members revision self");
     let member = "addresses attributes incarnation name reason self since state topologies";
     assert_eq!(keys(&members["members"][0]), member);
     assert_eq!(keys(&members["members"][1]["topologies"][0]), "connection name reason removed_at since");
@@ -78,7 +78,7 @@ fn json_output_has_the_documented_keys() {
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     let events: Vec<serde_json::Value> =
         events.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(keys(&events[0]), "at complete cursor epoch members reason revision type");
+    assert_eq!(keys(&events[0]), "at complete cursor epoch isolated members reason revision type");
     assert_eq!((events.len(), &events[0]["type"]), (1, &json!("resync")));
 
     let (code, events, errors) = outcome(&alice.cli("events --json --since 0"));
@@ -244,16 +244,22 @@ fn ignores_nodes_outside_of_the_allowed_networks() {
     eve.wait_up(&all);
 }
 
-/// Regular heartbeats are an hour apart, so only a requested one can allow the second connection. The service
-/// of a node has no connection to other nodes, so its daemon does not detect the loss.
+/// Regular heartbeats are an hour apart, so only an answer to the failure detector can allow the second
+/// connection.
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn a_lost_connection_is_made_again_without_a_regular_heartbeat() {
-    let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let options = "heartbeat_interval = \"1h\"\nheartbeat_timeout = \"6h\"";
-    let connect = format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
-    let alice = lan.start_with(lan.config(ALICE, options).replace("\"none\"", &connect));
-    let _bob = lan.start(BOB, options);
-    alice.wait_up(&[ALICE, BOB]);
-    drop(service.accept().unwrap());
-    alice.wait("a new connection", |view| view.events_of("node_up", BOB).count() == 2);
+    // The failure detector needs its ports for itself.
+    crate::lab::run(1, |_| {
+        let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let options = "heartbeat_interval = \"1h\"\nheartbeat_timeout = \"6h\"";
+        let connect =
+            format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
+        let options = format!("{options}\n[failure_detector]\nsecret = \"s\"");
+        let alice = lan.start_with(lan.config(ALICE, &options).replace("\"none\"", &connect));
+        let _bob = lan.start(BOB, &options);
+        alice.wait_up(&[ALICE, BOB]);
+        drop(service.accept().unwrap());
+        alice.wait("a new connection", |view| view.events_of("node_up", BOB).count() == 2);
+    });
 }

@@ -62,7 +62,7 @@ fn a_node_is_up_only_while_its_check_passes() {
 }
 
 #[test]
-fn a_reload_keeps_draining_and_attributes_and_a_restart_ends_them() {
+fn draining_and_attributes_outlast_a_reload_and_a_crash_and_end_with_a_leave() {
     let plugins = Plugins::with(&[GOSSIP]);
     let [first, mut second] = start(&plugins, "attributes = { zone = \"a\", role = \"none\" }");
     second.wait_up(&[A, B]);
@@ -87,7 +87,13 @@ fn a_reload_keeps_draining_and_attributes_and_a_restart_ends_them() {
     );
     assert_eq!(outcome(&first.cli("wait --members 1 --attribute role=api --timeout 100ms")).0, Some(1));
 
+    let incarnation = first.view().incarnation(B);
     second.kill();
+    second.restart_with_state();
+    first.wait("the next start", |view| view.incarnation(B) > incarnation);
+    wait("leaving", json!({ "role": "api", "zone": "b" }));
+
+    second.terminate();
     second.restart_with_state();
     wait("up", json!({ "role": "none", "zone": "b" }));
 }

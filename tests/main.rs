@@ -49,4 +49,5 @@ mod reload;
 mod services;
 mod state;
 mod stdio;
+mod stops;
 mod watching;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use cluster_core::{
-    Cursor, Epoch, Event, Member, NodeName, Rfc3339, Rfc3339Option, TopologyName, TopologyStatus,
+    Cursor, Epoch, Event, Member, NodeName, Rfc3339, Rfc3339Option, Snapshot, TopologyName, TopologyStatus,
 };
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
@@ -24,6 +24,13 @@ pub struct Members {
     pub local_node: Option<NodeName>,
     /// Whether each topology has answered. If not, members may be missing.
     pub complete: bool,
+    /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
+    /// cut off, so their state `down` may be false. A last survivor looks the same.
+    pub isolated: bool,
+    /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
+    /// answer, heartbeat or connection confirms them, without an event. An empty list is absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<NodeName>,
     /// Members in the order of their names.
     pub members: Vec<Arc<Member>>,
 }
@@ -59,6 +66,8 @@ pub struct Resync {
     /// Whether each topology has answered. If one does not answer within ten seconds after the start of the
     /// daemon, the list is sent without its nodes.
     pub complete: bool,
+    /// Whether the daemon is isolated, as in the list of members.
+    pub isolated: bool,
     /// Members in the order of their names.
     pub members: Vec<Arc<Member>>,
     /// Why the events after the cursor are not available; null for a new subscriber.
@@ -140,8 +149,8 @@ pub struct DiscoveryErrors {
 
 /// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
 ///
-/// The changes take precedence over the configuration. A reload keeps them, and a restart of the daemon ends
-/// them.
+/// The changes take precedence over the configuration. They outlast a reload and a restart of the daemon, and
+/// end when the node leaves or starts again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -424,6 +433,22 @@ impl Resync {
     #[must_use]
     pub fn new(cursor: Cursor, members: Vec<Arc<Member>>, reason: Option<String>, at: SystemTime) -> Self {
         let Cursor { epoch, revision } = cursor;
-        Self { epoch, cursor, revision, kind: ResyncKind::Resync, complete: true, members, reason, at }
+        Self {
+            epoch,
+            cursor,
+            revision,
+            kind: ResyncKind::Resync,
+            complete: true,
+            isolated: false,
+            members,
+            reason,
+            at,
+        }
+    }
+
+    /// Sets `complete` and `isolated` to the values of a snapshot.
+    #[must_use]
+    pub fn with_status(self, snapshot: &Snapshot) -> Self {
+        Self { complete: snapshot.is_complete(), isolated: snapshot.is_isolated, ..self }
     }
 }

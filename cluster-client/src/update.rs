@@ -48,7 +48,7 @@ impl Update {
         match self {
             Self::Event(event) => snapshot.apply(event),
             Self::Resync(resync) => {
-                snapshot.revision = resync.revision;
+                (snapshot.revision, snapshot.is_isolated) = (resync.revision, resync.isolated);
                 snapshot.members =
                     resync.members.iter().map(|member| (member.name.clone(), Arc::clone(member))).collect();
             }

@@ -15,8 +15,7 @@ use std::{
 use cluster_core::{
     Backoff, Membership, Node, Now, Report, TopologyName, View,
     membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, Outcome, PrunePolicy,
-        TopologySpec,
+        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, Outcome, TopologySpec,
     },
 };
 
@@ -52,8 +51,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     });
     membership.handle_connector(TCP, ConnectorInput::Started, at(0));
     let shop = TopologyName::try_new("shop")?;
-    let (connector, prune) = (Some(TCP), PrunePolicy::default());
-    membership.add_topology(TopologySpec { name: shop.clone(), connector, prune, members_max: 1000 }, at(0));
+    membership.add_topology(TopologySpec { connector: Some(TCP), ..TopologySpec::new(shop.clone()) }, at(0));
     membership.strategy_started(&shop, at(0));
 
     // The strategy reports two nodes, and the membership requests connections to them.

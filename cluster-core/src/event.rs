@@ -32,6 +32,10 @@ pub struct Event {
     /// Reason for the change.
     #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
     pub reason: Option<Reason>,
+    /// Whether the daemon is [isolated](crate::Snapshot::is_isolated) after the change; absent if it is not.
+    #[cfg_attr(feature = "serde", serde(rename = "isolated"))]
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    pub is_isolated: bool,
     /// Time of the change.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
     pub at: SystemTime,

@@ -27,6 +27,9 @@ pub struct Explanation {
     pub connections: Vec<ConnectionDetails>,
     /// Result of the failure detector; null without a failure detector, and until its first probe has ended.
     pub failure_detector: Option<Liveness>,
+    /// Time when a member that answers again is up, if it was unreachable repeatedly.
+    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    pub damped_until: Option<SystemTime>,
 }
 
 /// Report of a node by one topology.

@@ -16,7 +16,7 @@ use crate::{
     event::{Cursor, Epoch},
     name::{NodeName, TopologyName},
     node::Node,
-    reason::Reason,
+    reason::{Reason, ReasonCode},
 };
 
 /// Seconds from 1970 to the end of the year 9999, the last time that RFC 3339 can express.
@@ -52,12 +52,16 @@ pub struct Rfc3339;
 #[derive(Debug, Clone, Copy)]
 pub struct Rfc3339Option;
 
-/// Serde format of an optional [`Reason`]: the keys `reason` and `help`. Fields use it with `flatten`.
+/// Serde format of an optional [`Reason`]: the keys `reason`, `reason_code` and `help`. Fields use it with
+/// `flatten`.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub(crate) struct ReasonFields {
     /// Reason, or null.
     reason: Option<String>,
+    /// Stable code of the reason, for programs. Only reasons about members have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reason_code: Option<ReasonCode>,
     /// Suggested fix, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     help: Option<String>,
@@ -153,24 +157,29 @@ impl ReasonFields {
         struct Fields<'a> {
             reason: Option<&'a str>,
             #[serde(skip_serializing_if = "Option::is_none")]
+            reason_code: Option<ReasonCode>,
+            #[serde(skip_serializing_if = "Option::is_none")]
             help: Option<&'a str>,
         }
 
         let reason = reason.as_ref();
-        Fields { reason: reason.map(Reason::message), help: reason.and_then(Reason::help) }
-            .serialize(serializer)
+        let (reason_code, help) = (reason.and_then(Reason::code), reason.and_then(Reason::help));
+        Fields { reason: reason.map(Reason::message), reason_code, help }.serialize(serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Reason>, D::Error> {
-        let Self { reason, help } = <Self as Deserialize>::deserialize(deserializer)?;
-        let reason = reason.map(Reason::from);
-        Ok(match help {
-            Some(help) => reason.map(|reason| reason.with_help(help)),
-            None => reason,
-        })
+        let Self { reason, reason_code, help } = <Self as Deserialize>::deserialize(deserializer)?;
+        let reason =
+            reason.map(|reason| reason_code.into_iter().fold(Reason::from(reason), Reason::with_code));
+        Ok(reason.map(|reason| help.into_iter().fold(reason, Reason::with_help)))
     }
+}
+
+/// Whether a key can be left out.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl<T> Visitor<'_> for Parse<T> {
@@ -307,7 +316,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{ConnectionState, Event, EventKind, Member, MemberState, MemberTopology};
+    use crate::{
+        ConnectionState, Event, EventKind, Member, MemberState, MemberTopology, Readiness, SavedEvidence,
+    };
 
     #[test]
     fn events_have_the_keys_of_the_http_api() {
@@ -315,8 +326,10 @@ mod tests {
             name: "shop".parse().unwrap(),
             connection: ConnectionState::Down,
             since: SystemTime::UNIX_EPOCH,
-            reason: Some(Reason::new("connection refused").with_help("start \"a\"")),
+            reason: Some(ReasonCode::ConnectFailed.because("connection refused").with_help("start \"a\"")),
             removed_at: None,
+            readiness: Readiness::Ready,
+            silent: false,
         };
         let member = Member {
             name: "a@h".parse().unwrap(),
@@ -328,6 +341,7 @@ mod tests {
             topologies: [topology].into(),
             since: SystemTime::UNIX_EPOCH,
             reason: None,
+            evidence: SavedEvidence::default(),
         };
         let event = Event {
             revision: 7,
@@ -337,6 +351,7 @@ mod tests {
             topology: None,
             status: None,
             reason: None,
+            is_isolated: false,
             at: SystemTime::UNIX_EPOCH,
         };
         let text = serde_json::to_string(&event).unwrap();
@@ -344,6 +359,7 @@ mod tests {
             r#"{"revision":7,"type":"node_down","node":"a@h","member":{"name":"a@h","self":false,"state":"down","#,
             r#""incarnation":18446744073709551615,"addresses":["10.0.0.7:9000"],"attributes":{"zone":"eu\n1"},"#,
             r#""topologies":[{"name":"shop","connection":"down","since":"TIME","reason":"connection refused","#,
+            r#""reason_code":"connect_failed","#,
             r#""help":"start \"a\"","removed_at":null}],"since":"TIME","reason":null},"topology":null,"#,
             r#""reason":null,"at":"TIME"}"#,
         ];

@@ -21,6 +21,7 @@ pub mod membership;
 mod name;
 mod node;
 mod observation;
+mod queue;
 mod reason;
 mod snapshot;
 mod status;
@@ -34,14 +35,14 @@ pub use explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails};
 #[cfg(feature = "serde")]
 pub use json::{Rfc3339, Rfc3339Option};
 pub use log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription};
-pub use member::{ConnectionState, Member, MemberState, MemberTopology};
+pub use member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence};
 pub use membership::Membership;
 pub use name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName};
 pub use node::{
-    FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
+    FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef, Readiness,
 };
 pub use observation::{Liveness, Observation};
-pub use reason::Reason;
+pub use reason::{Reason, ReasonCode};
 pub use snapshot::Snapshot;
 pub use status::{Health, MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus};
 pub use time::Now;

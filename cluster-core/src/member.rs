@@ -5,6 +5,8 @@ use std::{fmt, sync::Arc, time::SystemTime};
 use crate::{
     attributes::Attributes,
     name::{NodeName, TopologyName, names},
+    node::Readiness,
+    observation::Liveness,
     reason::Reason,
 };
 
@@ -20,8 +22,8 @@ pub struct Member {
     pub is_self: bool,
     /// State of the member.
     pub state: MemberState,
-    /// Number that grows with each restart of the node, if a strategy reports it. Unlike in SWIM, it is
-    /// constant while the node runs.
+    /// Number that grows with each restart of the node, if a strategy or the failure detector reports it.
+    /// Unlike in SWIM, it is constant while the node runs.
     pub incarnation: Option<u64>,
     /// Addresses in the order of preference: `ip:port`, `host:port`, or a host without a port.
     pub addresses: Arc<[String]>,
@@ -36,6 +38,36 @@ pub struct Member {
     /// Why the member is not up.
     #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
     pub reason: Option<Reason>,
+    /// Evidence that a restart of the daemon needs. It is absent if all its values have their defaults.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    pub evidence: SavedEvidence,
+}
+
+/// Evidence about a member that its other fields do not show. The daemon saves it with the member, and
+/// continues with it after a restart. A key with its default is absent.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(default))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct SavedEvidence {
+    /// Whether this start of the node has answered the failure detector.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub answered: bool,
+    /// Conclusion of the failure detector, while it keeps the member from being up.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub conclusion: Option<Liveness>,
+    /// Readiness in the newest description of the node by itself.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub readiness: Readiness,
+    /// Why the node fails its check, in that description.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub failure: Option<Arc<str>>,
+    /// Whether a member that is `leaving` has never been up.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub never_up: bool,
+    /// Keys of the attributes of the local node that were set or removed at run time.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub runtime_attributes: Arc<[String]>,
 }
 
 /// A topology that reports a member, and the connection there.
@@ -56,6 +88,13 @@ pub struct MemberTopology {
     /// Time when the topology removes the member, unless its strategy reports it again.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub removed_at: Option<SystemTime>,
+    /// Readiness according to the source, as far as it affects the state. It is absent if it is `ready`.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    pub readiness: Readiness,
+    /// Whether heartbeats are missing, and neither an answer nor a connection replaces them. It is absent if
+    /// it is false.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    pub silent: bool,
 }
 
 /// State of a member.
@@ -65,8 +104,8 @@ pub struct MemberTopology {
 pub enum MemberState {
     /// The node is reported, and has never been up.
     Discovered,
-    /// The node is connected, and passes its check. Without a connector, it is reported as ready, or sends
-    /// heartbeats.
+    /// The node is connected, and passes its check. Without a connector, it answers the failure detector or
+    /// sends heartbeats. Without a failure detector, a source that lists it as ready is enough.
     Up,
     /// The node was up before. The reason shows whether its connection, its check or the failure detector
     /// failed.
@@ -105,10 +144,8 @@ impl Member {
         self.topologies.iter().any(|report| report.connection != ConnectionState::None)
     }
 
-    pub(crate) fn is_connected(&self) -> bool {
-        self.topologies
-            .iter()
-            .any(|report| matches!(report.connection, ConnectionState::Up | ConnectionState::Unknown))
+    pub(crate) fn has_been_up(&self) -> bool {
+        self.state != MemberState::Discovered && !self.evidence.never_up
     }
 
     /// Returns the member in the state `down`.

@@ -1,6 +1,6 @@
 //! [`Node`]: the description of a node, and its binary encoding.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use crate::name::{NameError, NodeName};
 
@@ -18,6 +18,7 @@ const ADDED_BYTES_TYPICAL: usize = 256;
 const ADDRESS: &str = ".address";
 const FAILURE: &str = ".failure";
 const INCARNATION: &str = ".incarnation";
+const LEASE: &str = ".lease";
 const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
 const NOT_READY: &str = ".not_ready";
@@ -41,8 +42,8 @@ const NOT_READY: &str = ".not_ready";
 /// ```
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
-/// `.left`, `.not_ready`, `.failure` (the reason). A reader keeps reserved keys that it does not know, and
-/// otherwise ignores them.
+/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` (milliseconds, decimal). A reader keeps reserved
+/// keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "crate::json::NodeFields", into = "crate::json::NodeFields"))]
@@ -50,6 +51,22 @@ const NOT_READY: &str = ".not_ready";
 pub struct Node {
     name: NodeName,
     entries: Arc<[u8]>,
+}
+
+/// Whether a node accepts new connections, according to itself or to a source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub enum Readiness {
+    /// It does.
+    #[default]
+    Ready,
+    /// It does not at the moment.
+    NotReady,
+    /// It drains or terminates.
+    Leaving,
+    /// It has left.
+    Left,
 }
 
 /// Error: bytes are not a valid list of nodes.
@@ -143,7 +160,14 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
-    /// Marks the entry of a node that has left a registry. The SDK then removes the member.
+    /// Sets the time for which a registry still reports the node after its last heartbeat. After a lost
+    /// connection, only a report that follows this time allows an attempt to connect. The SDK sets it.
+    #[must_use]
+    pub fn with_lease(self, lease: Duration) -> Self {
+        self.with_entry(LEASE, &lease.as_millis().to_string())
+    }
+
+    /// Marks a node that has left. If this is its entry in a registry, the SDK removes the member.
     #[must_use]
     pub fn with_left(self) -> Self {
         self.with_entry(LEFT, "")
@@ -199,13 +223,6 @@ impl Node {
         self.with_entries(attributes.into_iter().map(|(key, value)| (unreserved(key), value)))
     }
 
-    /// Removes an attribute.
-    #[must_use]
-    pub fn without_attribute(&self, key: &str) -> Self {
-        let others = self.entries().filter(|(other, _)| *other != key || key.starts_with('.'));
-        Self::new(self.name.clone()).with_entries(others.map(|(key, value)| (Cow::Borrowed(key), value)))
-    }
-
     fn has_entry(&self, wanted: &str) -> bool {
         Entries::of(&self.entries).flatten().any(|(key, _)| key == wanted.as_bytes())
     }
@@ -254,13 +271,17 @@ impl Node {
         self.entries().filter(|(key, _)| *key == INCARNATION).last().and_then(|(_, value)| value.parse().ok())
     }
 
+    pub(crate) fn lease(&self) -> Option<Duration> {
+        self.entries().find(|(key, _)| *key == LEASE)?.1.parse().ok().map(Duration::from_millis)
+    }
+
     /// Whether the source reports that the node is leaving.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.has_entry(LEAVING)
     }
 
-    /// Whether this is the entry of a node that has left a registry.
+    /// Whether the node has left.
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.has_entry(LEFT)
@@ -272,9 +293,28 @@ impl Node {
         self.entries().find(|(key, _)| *key == FAILURE).map(|(_, reason)| reason)
     }
 
-    /// Whether new connections to the node are made.
-    pub(crate) fn is_available(&self) -> bool {
-        self.is_ready() && !self.is_leaving() && self.failure().is_none()
+    pub(crate) fn readiness(&self) -> Readiness {
+        let marks = Entries::of(&self.entries).flatten().map(|(key, _)| match str::from_utf8(key) {
+            Ok(LEFT) => Readiness::Left,
+            Ok(LEAVING) => Readiness::Leaving,
+            Ok(NOT_READY) => Readiness::NotReady,
+            _ => Readiness::Ready,
+        });
+        marks.max().unwrap_or_default()
+    }
+
+    /// Whether the node is ready, and passes its check.
+    pub(crate) fn serves(&self) -> bool {
+        self.readiness() == Readiness::Ready && self.failure().is_none()
+    }
+
+    pub(crate) fn with_readiness(self, readiness: Readiness) -> Self {
+        match readiness {
+            Readiness::Ready => self,
+            Readiness::NotReady => self.with_not_ready(),
+            Readiness::Leaving => self.with_leaving(),
+            Readiness::Left => self.with_left(),
+        }
     }
 
     /// Whether the source reports the node as ready, which is the default.

@@ -2,7 +2,11 @@
 
 use std::fmt;
 
-use crate::{name::names, node::Node, reason::Reason};
+use crate::{
+    name::names,
+    node::Node,
+    reason::{Reason, ReasonCode},
+};
 
 /// Whether the daemon of a member answers the failure detector.
 ///
@@ -12,7 +16,7 @@ use crate::{name::names, node::Node, reason::Reason};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub enum Liveness {
-    /// The daemon has never answered. Only the strategy and the connector judge the member.
+    /// The daemon has never answered. The member is up only by its heartbeats or its connection.
     Unanswered,
     /// The daemon answers.
     Alive,
@@ -26,11 +30,31 @@ pub enum Liveness {
 
 /// Result of the failure detector for one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Observation {
-    /// Whether the daemon of the member answers.
-    pub liveness: Liveness,
-    /// The member as its own daemon describes it. `None` keeps the last description.
-    pub node: Option<Node>,
+pub enum Observation {
+    /// The daemon answers, with this description of its node. A daemon that does not know the incarnation of
+    /// its node yet leaves it out.
+    Alive(Node),
+    /// The daemon has not answered its first probe.
+    Unanswered,
+    /// The daemon has stopped answering.
+    Dead {
+        /// A value for which [`Liveness::is_dead`] is true.
+        conclusion: Liveness,
+        /// Start of the node that has stopped answering.
+        incarnation: Option<u64>,
+    },
+}
+
+impl Observation {
+    /// Returns whether the daemon answers.
+    #[must_use]
+    pub fn liveness(&self) -> Liveness {
+        match self {
+            Self::Alive(_) => Liveness::Alive,
+            Self::Unanswered => Liveness::Unanswered,
+            Self::Dead { conclusion, .. } => *conclusion,
+        }
+    }
 }
 
 impl Liveness {
@@ -45,13 +69,15 @@ impl Liveness {
     pub fn reason(self) -> Option<Reason> {
         Some(match self {
             Self::Alive => return None,
-            Self::Unanswered => Reason::new("it has never answered the failure detector").with_help(
-                "give it [failure_detector] with the same secret and port, allow that port for UDP and TCP, check its \
-                 name and clock, and set its `addresses` if its host name does not resolve; libcluster cannot answer",
+            Self::Unanswered => ReasonCode::Unanswered.because("it has not answered the failure detector").with_help(
+                "start its daemon with the same secret and port in [failure_detector], allow that port for UDP and TCP, \
+                 check its name and clock, and set its `addresses` if its host name does not resolve; for nodes without \
+                 a daemon, set `failure_detector = false` in the topology",
             ),
-            Self::Unreachable => Reason::new("the failure detector cannot reach its machine"),
-            Self::Stopped => Reason::new("the failure detector finds that its daemon has ended"),
-            Self::Frozen => Reason::new("the failure detector finds that its daemon does not answer")
+            Self::Unreachable => ReasonCode::Unreachable.because("the failure detector cannot reach its machine"),
+            Self::Stopped => ReasonCode::Stopped.because("the failure detector finds that its daemon has ended"),
+            Self::Frozen => ReasonCode::Frozen
+                .because("the failure detector finds that its daemon does not answer")
                 .with_help("if the daemon is not frozen, check its secret and its clock"),
         })
     }

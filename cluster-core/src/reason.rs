@@ -2,9 +2,11 @@
 
 use std::{error::Error, fmt, iter, sync::Arc};
 
+use crate::name::names;
+
 /// Reason for a state or a failure: a message, and how to fix the problem.
 ///
-/// Both texts are for people. Programs use the fields and never search the text. A clone is cheap.
+/// Both texts are for people, and may change. Programs use [`Reason::code`]. A clone is cheap.
 ///
 /// # Examples
 ///
@@ -19,17 +21,86 @@ use std::{error::Error, fmt, iter, sync::Arc};
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Reason(Arc<Content>);
 
+/// Stable name for the reason of a member, or of an event about a member. New versions may add codes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub enum ReasonCode {
+    /// The failure detector cannot reach the machine, or lost it repeatedly.
+    Unreachable,
+    /// The failure detector finds that the daemon has ended.
+    Stopped,
+    /// The failure detector finds that the daemon exists, and does not answer.
+    Frozen,
+    /// The daemon has not answered the failure detector since the local daemon started.
+    Unanswered,
+    /// No heartbeats arrive from the node.
+    Silent,
+    /// The node fails its check.
+    CheckFailed,
+    /// The node or its source reports that it is not ready.
+    NotReady,
+    /// The node drains.
+    Draining,
+    /// The source reports that the node will end.
+    Terminating,
+    /// The node has left.
+    Left,
+    /// The node has a new incarnation.
+    Restarted,
+    /// An attempt to connect the node has failed.
+    ConnectFailed,
+    /// The connection to the node has ended.
+    ConnectionLost,
+    /// The source does not report the node any more.
+    Missing,
+    /// The node was removed because it was down for too long.
+    Expired,
+    /// An operator has removed the node.
+    Forgotten,
+    /// The configuration of a topology has changed.
+    Reconfigured,
+    /// A code of a later version.
+    #[cfg_attr(feature = "serde", serde(other))]
+    Other,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Content {
+    code: Option<ReasonCode>,
     message: Box<str>,
     help: Option<Box<str>>,
 }
 
+impl ReasonCode {
+    /// Returns the reason with this code and a message.
+    #[must_use]
+    pub fn because(self, message: impl Into<Box<str>>) -> Reason {
+        Reason::new(message).with_code(self)
+    }
+}
+
+names!(ReasonCode {
+    Unreachable => "unreachable", Stopped => "stopped", Frozen => "frozen", Unanswered => "unanswered",
+    Silent => "silent", CheckFailed => "check_failed", NotReady => "not_ready", Draining => "draining",
+    Terminating => "terminating", Left => "left", Restarted => "restarted", ConnectFailed => "connect_failed",
+    ConnectionLost => "connection_lost", Missing => "missing", Expired => "expired", Forgotten => "forgotten",
+    Reconfigured => "reconfigured", Other => "other",
+});
+
 impl Reason {
-    /// Creates a reason without a suggested fix.
+    /// Creates a reason without a code and a suggested fix.
     #[must_use]
     pub fn new(message: impl Into<Box<str>>) -> Self {
-        Self(Arc::new(Content { message: message.into(), help: None }))
+        Self(Arc::new(Content { code: None, message: message.into(), help: None }))
+    }
+
+    /// Sets the code.
+    #[must_use]
+    pub fn with_code(mut self, code: ReasonCode) -> Self {
+        Arc::make_mut(&mut self.0).code = Some(code);
+        self
     }
 
     /// Sets the suggested fix. It may have several lines, such as a manifest to apply.
@@ -115,6 +186,12 @@ impl Reason {
             Some(help) => reason.with_help(help),
             None => reason,
         }
+    }
+
+    /// Returns the stable code. Each reason about a member has one. The reason of a topology has none.
+    #[must_use]
+    pub fn code(&self) -> Option<ReasonCode> {
+        self.0.code
     }
 
     /// Returns what happened, and why.

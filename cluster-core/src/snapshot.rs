@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use crate::{
     event::Event,
@@ -22,12 +22,23 @@ pub struct Snapshot {
     pub members: OrdMap<NodeName, Arc<Member>>,
     /// Topologies by name.
     pub topologies: OrdMap<TopologyName, Arc<TopologyStatus>>,
+    /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
+    /// answer, heartbeat or connection confirms them. A change of this set causes no event.
+    pub unconfirmed: OrdSet<NodeName>,
+    /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
+    /// cut off, so the state `down` of the others may be false. A last survivor looks the same.
+    pub is_isolated: bool,
 }
 
 impl Snapshot {
     /// Returns the members that are up, including the local node, in the order of their names.
     pub fn up(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.members.values().filter(|member| member.is_up())
+    }
+
+    /// Returns the members that are up and not [`unconfirmed`](Self::unconfirmed).
+    pub fn confirmed_up(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.up().filter(|member| !self.unconfirmed.contains(&member.name))
     }
 
     /// Returns whether the nodes of all topologies are known. After a start without saved state, members are
@@ -45,13 +56,12 @@ impl Snapshot {
     /// ```
     /// # use std::time::{Duration, Instant, SystemTime};
     /// # use cluster_core::{Membership, Node, Now, Report, TopologyName, View};
-    /// # use cluster_core::membership::{MembershipOptions, PrunePolicy, TopologySpec};
+    /// # use cluster_core::membership::{MembershipOptions, TopologySpec};
     /// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
     /// # let later = |seconds| Now { instant: now.instant + Duration::from_secs(seconds), ..now };
     /// # let mut membership = Membership::new(MembershipOptions::default(), now);
     /// # let shop = TopologyName::try_new("shop")?;
-    /// # let prune = PrunePolicy::default();
-    /// # membership.add_topology(TopologySpec { name: shop.clone(), connector: None, prune, members_max: 3 }, now);
+    /// # membership.add_topology(TopologySpec::new(shop.clone()), now);
     /// # membership.strategy_started(&shop, now);
     /// # let node = |name| Node::try_new(name);
     /// let mut copy = membership.snapshot();
@@ -75,6 +85,6 @@ impl Snapshot {
                 (None, _) => {}
             },
         }
-        self.revision = event.revision;
+        (self.revision, self.is_isolated) = (event.revision, event.is_isolated);
     }
 }

@@ -48,12 +48,11 @@ pub struct View {
 /// ```
 /// # use std::time::{Instant, SystemTime};
 /// # use cluster_core::{Membership, Node, Now, Changes, Report, TopologyName, View};
-/// # use cluster_core::membership::{MembershipOptions, PrunePolicy, TopologySpec};
+/// # use cluster_core::membership::{MembershipOptions, TopologySpec};
 /// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
 /// # let mut membership = Membership::new(MembershipOptions::default(), now);
 /// # let shop = TopologyName::try_new("shop")?;
-/// # let prune = PrunePolicy::default();
-/// # membership.add_topology(TopologySpec { name: shop.clone(), connector: None, prune, members_max: 3 }, now);
+/// # membership.add_topology(TopologySpec::new(shop.clone()), now);
 /// # membership.strategy_started(&shop, now);
 /// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
 /// membership.handle_report(&shop, Report::Reset(View::complete([a.clone(), b])), now)?;

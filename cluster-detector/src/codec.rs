@@ -36,7 +36,8 @@ pub enum Rejection {
 #[derive(Debug)]
 pub struct Codec {
     ciphers: Vec<Cipher>,
-    replays: ReplayGuard<NodeId>,
+    /// Each start of a node has its own timestamps.
+    replays: ReplayGuard<(NodeId, Option<u64>)>,
     port: u16,
     buffer: Vec<u8>,
 }
@@ -77,7 +78,9 @@ impl Codec {
         }
         let (timestamp, port, message): (u64, u16, Message) =
             postcard::from_bytes(&self.buffer).or(Err(Rejection::Unreadable))?;
-        self.replays.check(message.sender, timestamp, now).map_err(Rejection::Replay)?;
+        self.replays
+            .check((message.sender, message.incarnation), timestamp, now)
+            .map_err(Rejection::Replay)?;
         Ok((SocketAddr::new(from.to_canonical(), port), message))
     }
 }
@@ -119,7 +122,12 @@ mod tests {
         let mut digest = Digest::default();
         digest.replace(u64::MAX - 1, 0, u64::MAX);
         let relay_to = Some((Ipv6Addr::LOCALHOST, u16::MAX).into());
-        Message { sender: NodeId(u64::MAX), digest, body: Body::Ack { description, relay_to } }
+        Message {
+            sender: NodeId(u64::MAX),
+            incarnation: Some(u64::MAX),
+            digest,
+            body: Body::Ack { description, relay_to },
+        }
     }
 
     #[test]

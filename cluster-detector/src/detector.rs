@@ -6,11 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, Node, NodeName, Observation};
+use cluster_core::{Liveness, NodeName, Observation};
 
 use crate::{
     digest::Digest,
-    message::{Body, Description, Message, NodeId},
+    message::{Body, Conclusion, Description, Message, NodeId},
     peers::{Peer, Peers, around},
     probe::{PortState, Probe, ROUNDS},
 };
@@ -160,21 +160,25 @@ impl Detector {
     /// Handles a message of the daemon that receives at `from`. Nodes that are not members receive answers
     /// too, because member lists can differ.
     pub fn handle_message(&mut self, from: SocketAddr, message: Message, now: Instant) {
-        let Message { sender, digest, body } = message;
+        let Message { sender, incarnation, digest, body } = message;
         if sender == self.id {
             return;
         }
-        if let Some(peer) = self.peers.get_mut(sender) {
+        if let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) {
             peer.address = Some(from);
         }
         self.handle_body(sender, from, body, now);
         match self.peers.get(sender) {
-            Some(peer) if peer.is_alive() => self.handle_answer(sender, now),
+            // An earlier start at another address receives answers, and changes nothing.
+            Some(peer) if peer.address != Some(from) => {}
+            Some(peer) if peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation) => {
+                self.handle_answer(sender, now);
+                if self.watched.is_some_and(|(watched, _)| watched == sender) {
+                    self.received_digest = Some(digest);
+                }
+            }
             Some(_) => self.start_probe(sender),
             None => {}
-        }
-        if self.watched.is_some_and(|(watched, _)| watched == sender) {
-            self.received_digest = Some(digest);
         }
         self.finish(now);
     }
@@ -224,7 +228,8 @@ impl Detector {
             Body::Ping { description, relay_to } => {
                 self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
                 // A node that sends but does not receive stays dead. Only an ack proves both directions.
-                if !self.peers.dead().contains(&sender) {
+                let is_dead = self.peers.dead().contains(&sender);
+                if !is_dead && !self.is_superseded(&description) {
                     self.handle_description(description, from, now);
                 }
             }
@@ -233,29 +238,41 @@ impl Detector {
                     let body = Body::IndirectAck { description: description.clone(), address: from };
                     self.send(vec![observer], body);
                 }
-                self.handle_description(description, from, now);
+                // If an earlier incarnation answers a probe at the address of the later one, the later one has
+                // ended. A clock was set back then, or the incarnations of the node have no order.
+                let has_replaced = self.probes.contains_key(&sender)
+                    && !description.node.has_left()
+                    && self.peers.get(sender).is_some_and(|peer| peer.address == Some(from));
+                if has_replaced || !self.is_superseded(&description) {
+                    self.handle_description(description, from, now);
+                }
             }
-            Body::IndirectAck { description, address } => self.handle_description(description, address, now),
+            Body::IndirectAck { description, address } => {
+                if !self.is_superseded(&description) {
+                    self.handle_description(description, address, now);
+                }
+            }
             Body::PingRequest { target, address, round } => {
                 let peer = self.peers.get(target);
-                let liveness = peer.and_then(Peer::liveness);
+                let conclusion = peer.and_then(Peer::conclusion);
                 let address = peer.and_then(|peer| peer.address).unwrap_or(address);
-                self.send(vec![from], Body::Nack { target, round, liveness });
+                self.send(vec![from], Body::Nack { target, round, conclusion });
                 self.send(
                     vec![address],
                     Body::Ping { description: self.local.clone(), relay_to: Some(from) },
                 );
             }
-            Body::Nack { target, round, liveness } => {
+            Body::Nack { target, round, conclusion } => {
+                let conclusion = conclusion.filter(|conclusion| self.applies(target, *conclusion));
                 if let Some(probe) = self.probes.get_mut(&target) {
                     probe.handle_witness(round);
-                    if let Some(conclusion) = liveness.filter(|liveness| liveness.is_dead()) {
+                    if let Some(conclusion) = conclusion {
                         probe.handle_opinion(conclusion);
                     }
                 }
             }
             Body::Alert { target, conclusion } => {
-                if conclusion.is_dead() && self.peers.get(target).is_some_and(|peer| !peer.is_dead()) {
+                if self.applies(target, conclusion) {
                     let is_new = !self.probes.contains_key(&target);
                     self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
                     if is_new {
@@ -266,14 +283,29 @@ impl Detector {
         }
     }
 
+    fn is_superseded(&self, description: &Description) -> bool {
+        let peer = self.peers.get(NodeId::of(description.node.name()));
+        peer.is_some_and(|peer| peer.supersedes(description.node.incarnation()))
+    }
+
+    /// Whether the conclusion of another observer is news about the current start of a peer.
+    fn applies(&self, target: NodeId, conclusion: Conclusion) -> bool {
+        let is_news = |peer: &Peer| !peer.is_dead() && !peer.supersedes(conclusion.incarnation);
+        conclusion.liveness.is_dead() && self.peers.get(target).is_some_and(is_news)
+    }
+
     /// Handles the description of a living node.
     fn handle_description(&mut self, description: Description, address: SocketAddr, now: Instant) {
         let id = NodeId::of(description.node.name());
         let Some(peer) = self.peers.get_mut(id) else { return };
-        peer.address.get_or_insert(address);
-        peer.outlives_daemon = description.outlives_daemon;
+        let incarnation = description.node.incarnation().or(peer.incarnation);
+        if peer.address.is_none() || incarnation != peer.incarnation {
+            peer.address = Some(address);
+        }
+        (peer.incarnation, peer.has_left) = (incarnation, description.node.has_left());
+        peer.outlives_daemon = description.outlives_daemon && !peer.has_left;
         self.has_revival |= peer.is_dead();
-        self.observe(id, Liveness::Alive, description.version(), Some(description.node));
+        self.observe(id, description.version(), Observation::Alive(description.node));
         self.handle_answer(id, now);
     }
 
@@ -286,11 +318,11 @@ impl Detector {
         }
     }
 
-    fn observe(&mut self, id: NodeId, liveness: Liveness, version: u64, node: Option<Node>) {
-        if self.peers.set_liveness(id, liveness, version)
+    fn observe(&mut self, id: NodeId, version: u64, observation: Observation) {
+        if self.peers.set_liveness(id, observation.liveness(), version)
             && let Some(peer) = self.peers.get(id)
         {
-            self.outputs.push_back(Output::Observed(peer.name.clone(), Observation { liveness, node }));
+            self.outputs.push_back(Output::Observed(peer.name.clone(), observation));
         }
     }
 
@@ -313,7 +345,7 @@ impl Detector {
         for id in Vec::from_iter(self.probes.keys().copied()) {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.next_round();
-            let Some(liveness) = probe.result(peer, grace_rounds) else {
+            let Some((liveness, incarnation)) = probe.result(peer, grace_rounds) else {
                 if peer.is_alive() && probe.take_widening() {
                     self.probe_predecessors(id);
                 }
@@ -322,9 +354,13 @@ impl Detector {
             };
             let is_alerting = peer.is_alive() && probe.is_alerting();
             self.probes.remove(&id);
-            self.observe(id, liveness, 0, None);
+            if let Some(peer) = self.peers.get_mut(id) {
+                peer.incarnation = incarnation;
+            }
+            let dead = Observation::Dead { conclusion: liveness, incarnation };
+            self.observe(id, 0, if liveness.is_dead() { dead } else { Observation::Unanswered });
             if is_alerting {
-                self.broadcast(Body::Alert { target: id, conclusion: liveness });
+                self.broadcast(Body::Alert { target: id, conclusion: Conclusion { liveness, incarnation } });
             }
         }
         if std::mem::take(&mut self.has_revival) {
@@ -458,8 +494,8 @@ impl Detector {
 
     fn send(&mut self, to: Vec<SocketAddr>, body: Body) {
         if !to.is_empty() {
-            self.outputs
-                .push_back(Output::Send(to, Message { sender: self.id, digest: self.digest(), body }));
+            let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
+            self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));
         }
     }
 }

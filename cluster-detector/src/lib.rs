@@ -6,13 +6,15 @@
 //! 2. If a heartbeat is late, its sender is a *suspect*. It is pinged in rounds: directly, and through two
 //!    *witnesses*. These are the indirect probes of [SWIM]. Any answer ends the suspicion.
 //! 3. A round counts only if a witness replies, with the `nack` of [Lifeguard]. So an observer that is slow
-//!    or has lost its network accuses no node.
+//!    or has lost its network sends no alert. It decides for itself after the grace period.
 //! 4. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process
 //!    has a grace period.
 //! 5. The conclusion is sent to all members as an *alert*, as in [Rapid]. Each verifies it before it reports
 //!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip.
 //! 6. Each message has a digest of the living members. A difference from the predecessor reveals a lost
 //!    alert, or member lists that differ.
+//! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
+//!    later one answers, as in memberlist.
 //!
 //! [`Detector`] is the state machine, and [`Codec`] turns its messages into authenticated datagrams.
 //!

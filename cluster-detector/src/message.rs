@@ -26,6 +26,8 @@ pub struct Description {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     pub(crate) sender: NodeId,
+    /// Start of the sender. Two starts of one name can run at the same time.
+    pub(crate) incarnation: Option<u64>,
     pub(crate) digest: Digest,
     pub(crate) body: Body,
 }
@@ -55,7 +57,7 @@ pub(crate) enum Body {
     Nack {
         target: NodeId,
         round: u32,
-        liveness: Option<Liveness>,
+        conclusion: Option<Conclusion>,
     },
     /// Answer of a suspect at `address`, passed on by a witness.
     IndirectAck {
@@ -65,8 +67,15 @@ pub(crate) enum Body {
     /// Conclusion of the sender.
     Alert {
         target: NodeId,
-        conclusion: Liveness,
+        conclusion: Conclusion,
     },
+}
+
+/// Finding that one start of a node is dead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Conclusion {
+    pub(crate) liveness: Liveness,
+    pub(crate) incarnation: Option<u64>,
 }
 
 impl NodeId {

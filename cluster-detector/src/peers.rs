@@ -8,7 +8,10 @@ use std::{
 
 use cluster_core::{Liveness, NodeName};
 
-use crate::{digest::Digest, message::NodeId};
+use crate::{
+    digest::Digest,
+    message::{Conclusion, NodeId},
+};
 
 /// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
 /// daemons can run on one machine. A probe tries one of them in each round.
@@ -22,6 +25,9 @@ pub(crate) struct Peer {
     /// Address from which the daemon last answered.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) outlives_daemon: bool,
+    /// Start that the liveness is about, and whether that start has announced that it left.
+    pub(crate) incarnation: Option<u64>,
+    pub(crate) has_left: bool,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
@@ -48,6 +54,17 @@ impl Peer {
 
     pub(crate) fn is_dead(&self) -> bool {
         self.liveness.is_some_and(Liveness::is_dead)
+    }
+
+    /// Returns the conclusion, if the peer is dead.
+    pub(crate) fn conclusion(&self) -> Option<Conclusion> {
+        let liveness = self.liveness.filter(|liveness| liveness.is_dead())?;
+        Some(Conclusion { liveness, incarnation: self.incarnation })
+    }
+
+    /// Whether a start is earlier than one that answers, and has not left.
+    pub(crate) fn supersedes(&self, incarnation: Option<u64>) -> bool {
+        self.is_alive() && !self.has_left && incarnation.is_some() && incarnation < self.incarnation
     }
 
     /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by
@@ -104,6 +121,8 @@ impl Peers {
             hosts: Box::default(),
             address: None,
             outlives_daemon: false,
+            incarnation: None,
+            has_left: false,
             liveness: None,
             version: 0,
         })

@@ -5,7 +5,7 @@
 
 use cluster_core::Liveness;
 
-use crate::peers::Peer;
+use crate::{message::Conclusion, peers::Peer};
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
@@ -39,7 +39,7 @@ pub(crate) struct Probe {
     /// Value of `witnessed` that allows a conclusion.
     required: u32,
     /// Conclusion of another observer.
-    hearsay: Option<Liveness>,
+    hearsay: Option<Conclusion>,
     port: Option<PortState>,
     has_widened: bool,
 }
@@ -68,13 +68,13 @@ impl Probe {
     }
 
     /// Handles an alert. Its sender has done the long probe, so a short one is enough.
-    pub(crate) fn handle_alert(&mut self, conclusion: Liveness) {
+    pub(crate) fn handle_alert(&mut self, conclusion: Conclusion) {
         self.hearsay = Some(conclusion);
         self.required = self.required.min(self.witnessed + VERIFICATION_ROUNDS);
     }
 
     /// Handles the conclusion of a witness. It may be out of date, so the probe is not shortened.
-    pub(crate) fn handle_opinion(&mut self, conclusion: Liveness) {
+    pub(crate) fn handle_opinion(&mut self, conclusion: Conclusion) {
         self.hearsay = Some(conclusion);
     }
 
@@ -116,23 +116,25 @@ impl Probe {
         self.hearsay.is_none() && self.witnessed >= self.required
     }
 
-    /// Returns the liveness of the peer, if the probe is over. `grace_rounds` is the longest probe.
-    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32) -> Option<Liveness> {
+    /// Returns the liveness of the peer and the start that it is about, if the probe is over.
+    /// `grace_rounds` is the longest probe.
+    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32) -> Option<(Liveness, Option<u64>)> {
         let is_witnessed = self.witnessed >= self.required;
         if !peer.is_alive() {
             // Only a peer that has answered can be found dead. An answer to another observer is enough.
             let conclusion =
                 self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
             let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
-            return conclusion.or_else(|| (self.round >= ROUNDS).then_some(unchanged));
+            let conclusion = conclusion.map(|it| (it.liveness, it.incarnation));
+            return conclusion.or_else(|| (self.round >= ROUNDS).then_some((unchanged, peer.incarnation)));
         }
         let (conclusion, has_grace) = match (self.hearsay, self.port) {
-            (Some(conclusion), _) => (conclusion, false),
+            (Some(conclusion), _) => (conclusion.liveness, false),
             (None, None) => (Liveness::Unreachable, false),
             (None, Some(PortState::Closed)) => (Liveness::Stopped, peer.outlives_daemon),
             (None, Some(PortState::Open)) => (Liveness::Frozen, true),
         };
         // A last survivor has no witnesses, and decides after the grace period.
-        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some(conclusion)
+        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some((conclusion, peer.incarnation))
     }
 }

@@ -1,8 +1,16 @@
 //! Differences between Linux and macOS.
 
-use std::{env, fs, io, os::unix::net::SocketAddr, path::PathBuf};
+use std::{
+    env, fs, io,
+    os::unix::net::SocketAddr,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::{
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+    time::{ClockId, clock_gettime},
+};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
 /// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this
@@ -26,6 +34,19 @@ pub(crate) fn raise_files_limit() -> io::Result<()> {
     let files = getrlimit(Resource::Nofile);
     let current = if IS_LINUX { files.maximum } else { macos_files_limit(files) };
     Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
+}
+
+/// Whether a time of the wall clock is after the start of the machine. The sandbox of the service hides the
+/// identifier of the boot.
+pub(crate) fn is_of_this_boot(at: SystemTime, now: SystemTime) -> bool {
+    // Both clocks count the time in which the machine sleeps.
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+    let uptime = Duration::try_from(clock_gettime(clock)).unwrap_or(Duration::MAX);
+    // A time in the future is of an earlier boot, if a machine without a battery has lost its clock.
+    now.duration_since(at).unwrap_or_else(|future| future.duration()) <= uptime
 }
 
 /// Returns the resident memory, if the system reports it in a file. macOS does not.
@@ -58,6 +79,13 @@ fn macos_files_limit(files: Rlimit) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_before_the_start_of_the_machine_is_of_another_boot() {
+        let (now, decade) = (crate::clock::now().wall, Duration::from_hours(24 * 3_650));
+        assert!(is_of_this_boot(now - Duration::from_secs(1), now));
+        assert!(!is_of_this_boot(now - decade, now) && !is_of_this_boot(now, now - decade));
+    }
 
     #[test]
     fn the_limit_of_open_files_on_macos_is_finite_and_never_lowered() {

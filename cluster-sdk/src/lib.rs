@@ -121,6 +121,9 @@ pub use environment::Environment;
 pub use export::ExportDef;
 pub use local::{LocalIdentity, LocalNode, LocalReport};
 pub use registry::Registry;
+// For the simulation of clusters.
+#[doc(hidden)]
+pub use registry::protocol::{Protocol as RegistryProtocol, StoreOperation};
 pub use report_error::ReportError;
 pub use secret::{SECRET_BYTES_MAX, Secret, SecretError};
 pub use strategy::Strategy;

@@ -1,6 +1,6 @@
 //! Local node: its state for strategies and connectors, and reports about it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cluster_core::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,8 @@ pub struct LocalNode {
     pub addresses: Vec<String>,
     /// Attributes of the node.
     pub attributes: BTreeMap<String, String>,
-    /// Whether the node is part of the cluster now. If not, do not announce it. Do not announce that it
-    /// leaves either, because it may return at any time.
+    /// Whether the node is part of the cluster now. If not, do not announce it. Announce that it leaves
+    /// only for [`StopReason::Leave`](crate::StopReason::Leave), because it may return at any time.
     pub present: bool,
     /// Whether the node is draining. Announce it [as leaving](Node::with_leaving), until this is `false`
     /// again.
@@ -45,11 +45,6 @@ pub struct LocalNode {
     /// be rare.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,
-    /// Names of up to 16 nodes that the daemon connects as soon as they announce themselves. If reports of
-    /// the strategy have a time to live, request a heartbeat from each new name. Otherwise, a lost connection
-    /// is made again only after the next regular heartbeat.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub solicited: BTreeSet<String>,
 }
 
 /// Identity of the local node, reported by a connector with
@@ -139,7 +134,6 @@ impl Default for LocalNode {
             leaving: false,
             failure: None,
             monitored: false,
-            solicited: BTreeSet::new(),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Trait for strategies whose nodes meet in a store, such as a database.
 
-mod protocol;
+pub(crate) mod protocol;
 mod runtime;
-mod solicitation;
 
 use std::{future::Future, time::Duration};
 
@@ -24,8 +23,8 @@ use crate::{config::ConfigError, local::LocalNode};
 /// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
 /// - A node whose entry expires is silent, as if its heartbeats had ended. A node that leaves is removed
 ///   immediately.
-/// - A lost node is connected again only after it has changed its entry. The attribute
-///   `cluster-host.solicits` of the entries requests this change. Members do not show the attribute.
+/// - A lost node is connected again when it answers the failure detector, or when its entry has outlasted two
+///   intervals. So a node of another cluster cannot take the place of a crashed one.
 /// - An invalid entry is skipped. The topology shows the reason.
 /// - If two processes use one name, the later one is the member. The topology of the other shows the
 ///   conflict.

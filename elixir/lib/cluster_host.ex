@@ -76,6 +76,8 @@ defmodule ClusterHost do
   `member` is the member after the change, or `nil` if it was removed. The types are `:node_discovered`, `:node_up`, `:node_down`,
   `:node_left`, `:node_updated` and `:connect_failed`.
 
+  An event or a member with a `reason` also has a stable `reason_code`, such as `:unreachable`, `:connection_lost` or `:draining`.
+
   Returns a monitor. Its `:DOWN` message means that `ClusterHost` was stopped, and that there are no further events.
   """
   @spec subscribe(instance()) :: reference()

@@ -1,5 +1,5 @@
 %% Members and events as the functions of `cluster_host` return them: those of the HTTP API, with atoms as
-%% keys, types, states and names of nodes.
+%% keys, types, states, codes of reasons and names of nodes.
 -module(cluster_host_event).
 -export([new/1, member/1, differences/2, atom/1]).
 
@@ -44,11 +44,17 @@ difference(Old, #{<<"name">> := Name, <<"state">> := State} = New) ->
         end,
     [event(Type, Name, New)].
 
+event(Type, Name, nil) ->
+    #{<<"type">> => Type, <<"node">> => Name, <<"member">> => nil, <<"reason">> => nil};
 event(Type, Name, Member) ->
-    #{<<"type">> => Type, <<"node">> => Name, <<"member">> => Member, <<"reason">> => nil}.
+    Reason = maps:with([<<"reason">>, <<"reason_code">>], Member),
+    maps:merge((event(Type, Name, nil))#{<<"member">> := Member}, Reason).
 
 atom_keys(Map) ->
-    maps:from_list([{atom(Key), Value} || {Key, Value} <- maps:to_list(Map)]).
+    maps:from_list([{atom(Key), value(Key, Value)} || {Key, Value} <- maps:to_list(Map)]).
+
+value(<<"reason_code">>, Code) -> atom(Code);
+value(_, Value) -> Value.
 
 %% Returns an atom, if the table has room for it.
 -spec atom(binary()) -> atom().

@@ -55,6 +55,7 @@ defmodule ServerTest do
 
     wait_until(fn -> match?(%{state: :leaving, attributes: all} when all == %{"role" => "api"}, member.()) end)
 
+    assert member.().reason_code == :draining
     assert others(a) == [b.name]
     assert call(b, ClusterHost, :cancel_drain, []) == :ok
     wait_until(fn -> state(a, b) == :up end)

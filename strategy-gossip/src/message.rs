@@ -8,7 +8,6 @@
 //! 116  pairs (u32)             a map
 //!   119 5 "alive"              109 LLLLLLLL NAME   heartbeat
 //!   119 7 "leaving"            109 LLLLLLLL NAME   the node is about to end
-//!   119 7 "solicit"            109 LLLLLLLL NAME   request for a heartbeat
 //!   119 7 "request"            109 LLLLLLLL NAME   request for a page of the member list
 //!   119 4 "page"               109 LLLLLLLL NAME   page of the member list
 //!
@@ -20,7 +19,7 @@
 //!   119 7 "members"            109 00000004 U32    heartbeat: number of members that the sender knows
 //!   119 7 "unicast"            109 00000002 U16    heartbeat: port at which the sender needs heartbeats by unicast
 //!
-//!   119 2 "to"                 109 LLLLLLLL NAME   solicit, request: node that has to answer; page: node that requested it
+//!   119 2 "to"                 109 LLLLLLLL NAME   request: node that has to answer; page: node that requested it
 //!   119 5 "after"              109 LLLLLLLL NAME   last name before the page; empty for the first page
 //!   119 5 "nodes"              109 LLLLLLLL BYTES  page: a `cluster_core::NodeList`
 //!   119 10 "heartbeats"        109 LLLLLLLL BYTES  page: for each node a [`LastHeartbeat`], 14 bytes
@@ -69,8 +68,6 @@ pub(crate) enum Content<'a> {
     ForLibcluster,
     /// Leave message of the sender.
     Leave,
-    /// The sender requests a heartbeat of this node.
-    Solicit(Cow<'a, str>),
     /// The sender requests a page of the member list.
     Request(Request<'a>),
     /// Page of the member list.
@@ -173,10 +170,6 @@ impl<'a> Message<'a> {
                     map.binary("unicast", &port.get().to_be_bytes());
                 }
             }
-            Content::Solicit(to) => {
-                map.text("solicit", self.sender.as_str());
-                map.text("to", to);
-            }
             Content::Request(request) => {
                 map.text("request", self.sender.as_str());
                 map.text("to", &request.to);
@@ -260,7 +253,6 @@ enum Kind {
     Alive,
     ForLibcluster,
     Leaving,
-    Solicit,
     Request,
     Page,
 }
@@ -296,7 +288,6 @@ impl<'a> Fields<'a> {
             (_, b"node") => self.subject.replace((Kind::Alive, reader.atom()?)).is_some(),
             (_, b"alive") => self.subject.replace((Kind::Alive, text(reader)?.into())).is_some(),
             (_, b"leaving") => self.subject.replace((Kind::Leaving, text(reader)?.into())).is_some(),
-            (_, b"solicit") => self.subject.replace((Kind::Solicit, text(reader)?.into())).is_some(),
             (_, b"request") => self.subject.replace((Kind::Request, text(reader)?.into())).is_some(),
             (_, b"page") => self.subject.replace((Kind::Page, text(reader)?.into())).is_some(),
             (_, b"cluster") => self.cluster.replace(text(reader)?).is_some(),
@@ -331,7 +322,6 @@ impl<'a> Fields<'a> {
                 members: self.members.unwrap_or_default(),
                 port: self.port.and_then(NonZeroU16::new),
             }),
-            Kind::Solicit => Content::Solicit(self.to?.into()),
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),
             Kind::Page => Content::Page(self.page()?),
         };

@@ -74,8 +74,6 @@ pub struct Protocol {
     has_seeds: bool,
     destinations: Destinations,
     schedule: Schedule,
-    /// Nodes from which a heartbeat is requested together with the next own one.
-    solicitations: BTreeSet<String>,
     /// Current request for the member list.
     fetch: Option<Fetch>,
     fetched_at: Option<Instant>,
@@ -102,7 +100,6 @@ impl Protocol {
             has_seeds: !config.unicast.is_empty(),
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
-            solicitations: BTreeSet::new(),
             fetch: None,
             fetched_at: None,
             requested_pages: Vec::new(),
@@ -120,14 +117,8 @@ impl Protocol {
     /// # Errors
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
     pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
-        self.solicitations.extend(local.solicited.difference(&self.local.solicited).cloned());
-        self.solicitations.retain(|name| local.solicited.contains(name));
-        let has_other_requests =
-            (&self.local.solicited, self.local.monitored) != (&local.solicited, local.monitored);
-        (self.local.solicited, self.local.monitored) = (local.solicited.clone(), local.monitored);
-        // libcluster ignores solicitations, but connects the sender of a heartbeat.
-        let is_same_node = has_other_requests && self.local == local;
-        if !is_same_node || !self.solicitations.is_empty() {
+        let is_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
+        if self.local != local || is_monitored == local.monitored {
             self.schedule.request(now);
         }
         self.local = local;
@@ -200,6 +191,10 @@ impl Protocol {
         }
         if self.local.name.as_ref() == Some(sender) {
             let is_other = incarnation.is_some_and(|other| other != self.local.incarnation);
+            if is_other {
+                // The other nodes accept this start again some time after the other one has ended.
+                self.schedule.unsettle(now.instant);
+            }
             return if is_other { Received::Namesake } else { Received::Own };
         }
         if sender.as_str() == NAMELESS {
@@ -226,12 +221,6 @@ impl Protocol {
                 PeerUpdate::Changed | PeerUpdate::Renewed => return Received::Leave,
                 refused => refused,
             },
-            Content::Solicit(to) => {
-                if self.local.name.as_ref().is_some_and(|name| name.as_str() == to) {
-                    self.schedule.request(now.instant);
-                }
-                PeerUpdate::Renewed
-            }
             Content::Request(request) => {
                 self.handle_request(sender, request);
                 PeerUpdate::Renewed
@@ -346,8 +335,6 @@ impl Protocol {
             let port = self.has_seeds.then_some(self.port);
             let heartbeat = Heartbeat { node: record, interval: Some(interval), members, port };
             contents.extend([Content::Heartbeat(heartbeat), Content::ForLibcluster]);
-            let solicitations = std::mem::take(&mut self.solicitations);
-            contents.extend(solicitations.into_iter().map(|to| Content::Solicit(to.into())));
         }
         contents.extend(self.poll_request(now.instant));
         for (to, after) in std::mem::take(&mut self.requested_pages) {
@@ -356,10 +343,10 @@ impl Protocol {
         contents.iter().filter_map(|content| self.seal(now, content)).collect()
     }
 
-    /// Returns the leave message of the local node, if it is part of the cluster. It is sent several times,
-    /// because datagrams can be lost.
+    /// Returns the leave message of the local node, if it has a name. It is sent several times, because
+    /// datagrams can be lost.
     pub fn leave_message(&mut self, now: Now) -> Option<Vec<u8>> {
-        self.record.is_some().then(|| self.seal(now, &Content::Leave))?
+        self.seal(now, &Content::Leave)
     }
 
     fn seal(&mut self, now: Now, content: &Content<'_>) -> Option<Vec<u8>> {

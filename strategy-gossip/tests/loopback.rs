@@ -401,13 +401,16 @@ fn a_node_that_is_not_present_only_receives() {
     assert_eq!(back.incarnation(), Some(1), "the incarnation must not change");
 
     host.update(&away());
-    host.stop().unwrap();
     let _last = net.start(node("last@127.0.0.1", 1));
     let mut report = other.next_report().unwrap();
     while upserted(&report, "last@127.0.0.1").is_none() {
         assert!(changes(&report).removals.is_empty(), "no node has left");
         report = other.next_report().unwrap();
     }
+
+    // The application and its daemon often end together, so a node leaves when it is no longer present.
+    host.stop().unwrap();
+    while changes(&other.next_report().unwrap()).removals.is_empty() {}
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Daemon {
     async fn start(server: &ApiServer, options: Value) -> Self {
         let mut membership = Membership::new(MembershipOptions::default(), now());
         let prune = PrunePolicy::default();
-        let spec = TopologySpec { name: topology(), connector: None, prune, members_max: 100 };
+        let spec = TopologySpec { prune, ..TopologySpec::new(topology()) };
         membership.add_topology(spec, now());
         membership.strategy_started(&topology(), now());
         let daemon = Self(Rc::new(RefCell::new(membership)));

@@ -51,9 +51,9 @@ fn embed_prints_the_expected_lines() {
             member: service@10.0.0.1
             end of the list
             changed topology: shop
+            up: c@10.0.0.4
             down: b@10.0.0.3
             left: b@10.0.0.3
-            up: c@10.0.0.4
             stopped
         "#]],
     );

@@ -217,6 +217,7 @@ impl Host {
                         status: None,
                         reason: (reason_bytes > 0).then(|| "x".repeat(reason_bytes).into()),
                         at: SystemTime::UNIX_EPOCH,
+                        is_isolated: false,
                     };
                     let snapshot = snapshot.clone();
                     let _gone = begin.send(wall());
@@ -422,10 +423,13 @@ fn member(name: &str) -> Result<Member, Box<dyn Error>> {
             since: SystemTime::UNIX_EPOCH,
             reason: None,
             removed_at: None,
+            readiness: cluster_core::Readiness::Ready,
+            silent: false,
         }]
         .into(),
         since: SystemTime::UNIX_EPOCH,
         reason: None,
+        evidence: cluster_core::SavedEvidence::default(),
     })
 }
 

@@ -2,8 +2,8 @@
 //!
 //! | from | input | to |
 //! |---|---|---|
-//! | `Down` | an attempt is due | `Connecting`; `Soliciting` if the attempt needs a heartbeat first |
-//! | `Soliciting` | a heartbeat, or a new demand | `Down` |
+//! | `Down` | an attempt is due | `Connecting`; `AwaitingHeartbeat` if the attempt needs a heartbeat first |
+//! | `AwaitingHeartbeat` | a heartbeat, or a new demand | `Down` |
 //! | `Connecting` | failure | `Down`, with back-off |
 //! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
@@ -24,7 +24,7 @@ use super::interface::{ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
 use crate::{
     explanation::{Attempt, ConnectionDetails},
     member::{ConnectionState, MemberTopology},
-    reason::Reason,
+    reason::{Reason, ReasonCode},
     time::{Now, later},
 };
 
@@ -37,25 +37,27 @@ use crate::{
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Number of attempts that `explain` shows: enough to recognise a pattern, with little memory for each node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
-/// Number of failures after which attempts wait for regular heartbeats. A node that always refuses
-/// connections then causes no additional traffic.
-const SOLICITED_FAILURES_MAX: u32 = 4;
 
 /// Requirements of the topologies for the connection to a node.
 #[derive(Debug, Clone)]
 pub(crate) struct Demand {
     pub(crate) wanted: Wanted,
     pub(crate) addresses: Arc<[String]>,
+    /// See [`Node::with_lease`](crate::Node::with_lease).
+    pub(crate) lease: Option<Duration>,
     pub(crate) recovery: Recovery,
 }
 
-/// Whether the topologies of a connector want a connection to a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Whether the topologies of a connector want a connection to a node. Each variant allows more than the last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wanted {
     /// No topology reports the node.
     No,
     /// The node leaves, is not ready or is silent: a connection stays, but no new one is made.
     Keep,
+    /// Each attempt needs its own heartbeat, as in libcluster. Otherwise, it could reach a node of another
+    /// cluster that has received the name of a crashed node.
+    AfterHeartbeat,
     Yes,
 }
 
@@ -112,7 +114,7 @@ pub(super) struct IndexKeys {
     pub(super) timeout: Option<Instant>,
     pub(super) in_flight: Option<OperationId>,
     pub(super) is_unmanaged: bool,
-    pub(super) is_soliciting: bool,
+    pub(super) awaits_heartbeat: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,6 +142,10 @@ pub(crate) struct Connection {
     last_transition: Option<Instant>,
     /// Start of the outage that the running connector observes. A silent node is removed relative to it.
     down_since: Option<Now>,
+    /// See [`Demand::lease`].
+    lease: Duration,
+    /// Time when the connection was lost, unless the node has recovered since.
+    lost_at: Option<Instant>,
     /// Time of the last change of [`Connection::shown`].
     since: SystemTime,
     /// Why the connection is not shown as up.
@@ -153,7 +159,7 @@ enum State {
     /// There is no connection. If a topology wants one, an attempt starts at `due`.
     Down { due: Instant },
     /// An attempt has been due since `due`, and waits for a heartbeat of the node.
-    Soliciting { due: Instant },
+    AwaitingHeartbeat { due: Instant },
     /// An attempt is in flight.
     Connecting,
     /// The connection exists.
@@ -189,6 +195,8 @@ impl Connection {
             dialled: None,
             last_transition: None,
             down_since: None,
+            lease: Duration::ZERO,
+            lost_at: None,
             since: now.wall,
             reason: None,
             attempts: VecDeque::new(),
@@ -199,19 +207,23 @@ impl Connection {
     pub(super) fn restore(&mut self, saved: &MemberTopology, context: &Context<'_>) {
         (self.wanted, self.ownership) = (Wanted::Yes, Ownership::Managed);
         if !matches!(saved.connection, ConnectionState::Up | ConnectionState::Unknown) {
-            (self.since, self.reason) = (saved.since, saved.reason.clone());
+            let is_own = |reason: &Reason| {
+                matches!(reason.code(), Some(ReasonCode::ConnectFailed | ReasonCode::ConnectionLost))
+            };
+            (self.since, self.reason) = (saved.since, saved.reason.clone().filter(is_own));
         } else if context.spec.connections_persist {
             let until = later(context.now.instant, UNKNOWN_MAX);
             self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
             self.since = saved.since;
         } else {
-            self.reason = Some("the connection ended when the daemon restarted".into());
+            self.reason =
+                Some(ReasonCode::ConnectionLost.because("the connection ended when the daemon restarted"));
         }
     }
 
     pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
-        let Demand { wanted, addresses, recovery } = demand;
-        self.wanted = wanted;
+        let Demand { wanted, addresses, lease, recovery } = demand;
+        (self.wanted, self.lease) = (wanted, lease.unwrap_or_default());
         if wanted != Wanted::No {
             self.ownership = Ownership::Managed;
         }
@@ -227,21 +239,24 @@ impl Connection {
             State::Connecting => self.abort(now),
             _ => {}
         }
+        if recovery != Recovery::None {
+            self.lost_at = None;
+        }
         if recovery >= Recovery::Ready {
             self.set_stable(now);
         }
     }
 
-    /// Starts the operation that is due, and returns its kind. `is_allowed` receives the time at which an
-    /// attempt became due. If it returns false, the attempt waits for [`Connection::resume`].
+    /// Starts the operation that is due, and returns its kind. `has_heartbeat` returns whether a heartbeat has
+    /// arrived since a time. If the attempt needs one, it waits for [`Connection::resume`].
     pub(super) fn start(
         &mut self,
         id: OperationId,
-        is_allowed: impl Fn(Instant) -> bool,
+        has_heartbeat: impl Fn(Instant) -> bool,
     ) -> Option<OperationKind> {
         let kind = match self.state {
-            State::Down { due } if !is_allowed(due) => {
-                self.state = State::Soliciting { due };
+            State::Down { due } if !self.is_allowed(due, has_heartbeat) => {
+                self.state = State::AwaitingHeartbeat { due };
                 return None;
             }
             State::Down { .. } => {
@@ -254,10 +269,10 @@ impl Connection {
         Some(kind)
     }
 
-    /// Schedules an attempt that waits for a heartbeat, if `is_allowed` accepts the time when it became due.
-    pub(super) fn resume(&mut self, is_allowed: impl Fn(Instant) -> bool) {
-        if let State::Soliciting { due } = self.state
-            && is_allowed(due)
+    /// Schedules an attempt that waits for a heartbeat, if that has arrived.
+    pub(super) fn resume(&mut self, has_heartbeat: impl Fn(Instant) -> bool) {
+        if let State::AwaitingHeartbeat { due } = self.state
+            && self.is_allowed(due, has_heartbeat)
         {
             self.state = State::Down { due };
         }
@@ -271,6 +286,7 @@ impl Connection {
             // The failure is the connector's, and reveals nothing about the node.
             (_, State::Connecting, _) if !context.is_available => self.abort(context.now),
             (_, State::Connecting, Outcome::Failed(reason) | Outcome::Retained(reason)) => {
+                let reason = reason.with_code(ReasonCode::ConnectFailed);
                 let due = self.fail(&reason, context);
                 let has_failed = self.failures == 1 || self.reason.as_ref() != Some(&reason);
                 self.set_down(&reason, due, context.now);
@@ -309,7 +325,7 @@ impl Connection {
         if !self.is_damped {
             self.reason = None;
         }
-        (self.state, self.down_since) = (State::Up, None);
+        (self.state, self.down_since, self.lost_at) = (State::Up, None, None);
         context.change = Some(ConnectionChange::default());
     }
 
@@ -319,7 +335,7 @@ impl Connection {
         if !self.is_up() {
             return;
         }
-        let now = context.now;
+        let (reason, now) = (&reason.clone().with_code(ReasonCode::ConnectionLost), context.now);
         // An end that the daemon caused is no fault of the node, so it needs no back-off.
         let is_local =
             !context.is_running || self.is_restored() || matches!(self.state, State::Disconnecting { .. });
@@ -327,6 +343,7 @@ impl Connection {
         self.failures = if has_flapped { self.failures.saturating_add(1) } else { 0 };
         let due = if is_local { now.instant } else { self.retry_at(context) };
         self.set_down(reason, due, now);
+        self.lost_at = (!is_local).then_some(now.instant);
         self.is_damped = has_flapped && !context.spec.connections_persist;
         context.change = Some(ConnectionChange { reason: Some(reason.clone()), has_failed: false });
     }
@@ -346,14 +363,15 @@ impl Connection {
         } else if matches!(self.state, State::Up | State::Disconnecting { .. }) {
             self.state =
                 State::Unknown { until: later(context.now.instant, UNKNOWN_MAX), is_restored: false };
-            context.change = Some(ConnectionChange { reason: Some(reason.clone()), has_failed: false });
+            let reason = Some(reason.clone().with_code(ReasonCode::ConnectionLost));
+            context.change = Some(ConnectionChange { reason, has_failed: false });
         }
     }
 
     /// Makes the transitions that follow from the demand and from the time. It runs after each input.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
-        let has_moved = context.spec.uses_addresses && self.wanted == Wanted::Yes && self.has_moved();
+        let has_moved = context.spec.uses_addresses && self.is_dialled() && self.has_moved();
         let must_end = has_moved || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
         match self.state {
@@ -383,8 +401,8 @@ impl Connection {
     }
 
     pub(super) fn index_keys(&self) -> IndexKeys {
-        let due = match (self.state, self.wanted, self.in_flight) {
-            (State::Down { due }, Wanted::Yes, None) | (State::Disconnecting { due }, _, None) => Some(due),
+        let due = match (self.state, self.is_dialled(), self.in_flight) {
+            (State::Down { due }, true, None) | (State::Disconnecting { due }, _, None) => Some(due),
             _ => None,
         };
         IndexKeys {
@@ -393,7 +411,7 @@ impl Connection {
             timeout: self.timeout(),
             in_flight: self.in_flight.map(|(id, _)| id),
             is_unmanaged: self.is_up() && self.ownership != Ownership::Managed,
-            is_soliciting: matches!(self.state, State::Soliciting { .. }),
+            awaits_heartbeat: matches!(self.state, State::AwaitingHeartbeat { .. }),
         }
     }
 
@@ -414,13 +432,8 @@ impl Connection {
 
     /// Whether the connection was up before the daemon restarted, and the connector has not reported it
     /// since.
-    pub(super) fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         matches!(self.state, State::Unknown { is_restored: true, .. })
-    }
-
-    /// Whether a strategy should request the heartbeat for which the next attempt waits.
-    pub(super) fn deserves_solicitation(&self) -> bool {
-        self.failures <= SOLICITED_FAILURES_MAX
     }
 
     pub(super) fn addresses(&self) -> &[String] {
@@ -431,10 +444,6 @@ impl Connection {
         matches!(self.in_flight, Some((_, OperationKind::Connect)))
     }
 
-    pub(crate) fn has_been_up(&self) -> bool {
-        self.last_transition.is_some()
-    }
-
     pub(crate) fn reachability(&self) -> Reachability {
         match self.down_since {
             _ if self.is_up() => Reachability::Up,
@@ -443,10 +452,15 @@ impl Connection {
         }
     }
 
-    /// Returns the state that the member shows, since when, and why it is not up. Only the first attempt is
-    /// shown as `connecting`, and a restored connection as `up`. So retries and restarts cause no events.
-    pub(crate) fn shown(&self) -> (ConnectionState, SystemTime, Option<Reason>) {
-        (self.shown_state(), self.since, self.reason.clone())
+    /// Returns the state that the member shows, and since when. Only the first attempt is shown as
+    /// `connecting`, and a restored connection as `up`. So retries and restarts cause no events.
+    pub(crate) fn shown(&self) -> (ConnectionState, SystemTime) {
+        (self.shown_state(), self.since)
+    }
+
+    /// Returns why the connection is not shown as up.
+    pub(crate) fn reason(&self) -> Option<&Reason> {
+        self.reason.as_ref()
     }
 
     /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have
@@ -454,9 +468,9 @@ impl Connection {
     pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
         let is_unknown = matches!(self.state, State::Unknown { .. });
         let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {
-            (State::Down { due }, Wanted::Yes) => (Some(now.wall_at(due)), false),
+            (State::Down { due }, Wanted::AfterHeartbeat | Wanted::Yes) => (Some(now.wall_at(due)), false),
             (State::Down { .. }, Wanted::Keep) => (None, is_silent),
-            (state, _) => (None, matches!(state, State::Soliciting { .. })),
+            (state, _) => (None, matches!(state, State::AwaitingHeartbeat { .. })),
         };
         ConnectionDetails {
             connector: Arc::clone(connector),
@@ -477,9 +491,7 @@ impl Connection {
         match self.state {
             State::Unknown { is_restored: false, .. } => ConnectionState::Unknown,
             _ if self.is_up() && !self.is_damped => ConnectionState::Up,
-            _ if !self.is_up() && self.reason.is_none() && self.wanted == Wanted::Yes => {
-                ConnectionState::Connecting
-            }
+            _ if !self.is_up() && self.reason.is_none() && self.is_dialled() => ConnectionState::Connecting,
             _ => ConnectionState::Down,
         }
     }
@@ -487,6 +499,16 @@ impl Connection {
     /// Whether the connection exists, according to the last report of the connector.
     fn is_up(&self) -> bool {
         matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
+    }
+
+    fn is_dialled(&self) -> bool {
+        self.wanted >= Wanted::AfterHeartbeat
+    }
+
+    /// Whether an attempt that is due may start. A registry still reports a crashed node during its lease.
+    fn is_allowed(&self, due: Instant, has_heartbeat: impl Fn(Instant) -> bool) -> bool {
+        let lease_end = self.lost_at.map_or(due, |lost_at| later(lost_at, self.lease));
+        self.wanted == Wanted::Yes || has_heartbeat(due.max(lease_end))
     }
 
     /// Whether the last attempt used an address that the node no longer has.

@@ -7,18 +7,16 @@ use std::{
 };
 
 use super::{
-    connection::{
-        Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Reachability, Wanted,
-    },
+    connection::{Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Wanted},
     interface::{
         CONNECTIONS_MAX, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
     },
-    queue::Queue,
 };
 use crate::{
     member::MemberTopology,
     name::NodeName,
     node::Node,
+    queue::Queue,
     reason::Reason,
     status::Health,
     time::{Now, later},
@@ -62,7 +60,7 @@ struct Index {
     retries: Queue,
     timeouts: Queue,
     unmanaged: BTreeSet<NodeName>,
-    soliciting: BTreeSet<NodeName>,
+    awaiting_heartbeat: BTreeSet<NodeName>,
 }
 
 /// Periodic requests for the list of connections, which repair lost events.
@@ -101,17 +99,6 @@ impl Connector {
     /// Returns the nodes with a connection that no topology reports.
     pub(crate) fn unmanaged(&self) -> &BTreeSet<NodeName> {
         &self.index.unmanaged
-    }
-
-    /// Returns the nodes from which a strategy should request a heartbeat.
-    pub(crate) fn solicited(&self) -> impl Iterator<Item = &NodeName> {
-        let deserves =
-            |node: &&NodeName| self.connections.get(*node).is_some_and(Connection::deserves_solicitation);
-        self.index.soliciting.iter().filter(deserves)
-    }
-
-    pub(crate) fn reachability(&self, node: &NodeName) -> Reachability {
-        self.connections.get(node).map_or(Reachability::Unknown, Connection::reachability)
     }
 
     pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
@@ -174,9 +161,9 @@ impl Connector {
         }
     }
 
-    /// Starts the operations that are due, up to the limit. `is_allowed` receives a node and the time at
-    /// which its attempt became due. If it returns false, the attempt waits for [`Connector::resume`].
-    pub(crate) fn start_due(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
+    /// Starts the operations that are due, up to the limit. `has_heartbeat` returns whether a heartbeat of a
+    /// node has arrived since a time. An attempt that needs one waits for [`Connector::resume`].
+    pub(crate) fn start_due(&mut self, now: Now, has_heartbeat: impl Fn(&NodeName, Instant) -> bool) {
         // The newest first attempt goes first, so that a new node does not wait behind a backlog of dead
         // ones.
         while self.next_start().is_some_and(|due| due <= now.instant)
@@ -190,7 +177,7 @@ impl Connector {
             let (connector, deadline) = (self.spec.id, self.spec.deadline);
             let operation = OperationId(self.last_operation.saturating_add(1));
             let effect = self.update(&node, now, |connection, _| {
-                Some(match connection.start(operation, |due| is_allowed(&node, due))? {
+                Some(match connection.start(operation, |due| has_heartbeat(&node, due))? {
                     OperationKind::Connect => {
                         let addresses = connection.addresses().iter();
                         let node = addresses.fold(Node::new(node.clone()), |node, at| node.address(at));
@@ -210,9 +197,9 @@ impl Connector {
     }
 
     /// Schedules the attempts that waited for a heartbeat, and are allowed now.
-    pub(crate) fn resume(&mut self, now: Now, is_allowed: impl Fn(&NodeName, Instant) -> bool) {
-        for node in self.index.soliciting.clone() {
-            self.update(&node, now, |connection, _| connection.resume(|due| is_allowed(&node, due)));
+    pub(crate) fn resume(&mut self, now: Now, has_heartbeat: impl Fn(&NodeName, Instant) -> bool) {
+        for node in self.index.awaiting_heartbeat.clone() {
+            self.update(&node, now, |connection, _| connection.resume(|due| has_heartbeat(&node, due)));
         }
     }
 
@@ -402,7 +389,7 @@ impl Connector {
         self.index.timeouts.reschedule(node, old.timeout, new.timeout);
         for (set, was_in, is_in) in [
             (&mut self.index.unmanaged, old.is_unmanaged, new.is_unmanaged),
-            (&mut self.index.soliciting, old.is_soliciting, new.is_soliciting),
+            (&mut self.index.awaiting_heartbeat, old.awaits_heartbeat, new.awaits_heartbeat),
         ] {
             if is_in && !was_in {
                 set.insert(node.clone());

@@ -7,7 +7,6 @@
 mod connection;
 mod connector;
 mod interface;
-mod queue;
 
 pub use self::{
     connection::STABLE_AFTER,

@@ -11,6 +11,8 @@ use crate::{
     connections::Recovery,
     name::{NodeName, TopologyName},
     node::{Node, NodeError, NodeRef},
+    reason::Reason,
+    status::Health,
     time::Now,
     view::{Changes, Completeness, NodeList, Report, View},
 };
@@ -64,16 +66,31 @@ struct Confirmation {
 }
 
 impl Topology {
+    /// Handles a report. `answering` returns the incarnation with which a node answers the failure detector.
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
         local: Option<&NodeName>,
+        answering: impl Fn(&NodeName) -> Option<u64>,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
-        match report {
+        let accepted = match report {
             Report::Reset(view) => self.handle_list(view, local, now),
-            Report::Apply(changes) => self.handle_changes(&changes, local, now),
+            Report::Apply(changes) => self.handle_changes(&changes, local, answering, now),
+        };
+        self.refusal = match &accepted {
+            Ok(Accepted { refused: 0, .. }) => None,
+            Ok(Accepted { refused, .. }) => {
+                let max = self.spec.members_max;
+                let message = format!("new nodes are ignored ({refused}): the topology has {max} members");
+                Some(Reason::new(message).with_help("raise members_max of the topology"))
+            }
+            Err(refused) => Some(refused.to_string().into()),
+        };
+        if accepted.is_ok() && self.health.0 == Health::Starting {
+            self.health = (Health::Running, None);
         }
+        accepted
     }
 
     fn handle_list(
@@ -147,6 +164,7 @@ impl Topology {
         &mut self,
         changes: &Changes,
         local: Option<&NodeName>,
+        answering: impl Fn(&NodeName) -> Option<u64>,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         if self.awaits_list {
@@ -154,7 +172,7 @@ impl Topology {
         }
         let upserts = changes.upserts.iter().map(|record| record.to_node());
         let mut upserts = upserts.collect::<Result<Vec<_>, _>>()?;
-        let removals = changes.removals.iter().map(|record| record.to_name());
+        let removals = changes.removals.iter().map(|record| record.to_node());
         let removals = removals.collect::<Result<Vec<_>, _>>()?;
         let index = self.part_index(changes.part.as_ref())?;
         if changes.part.is_some() || !upserts.is_empty() {
@@ -165,9 +183,13 @@ impl Topology {
             self.is_local_leaving = upserts.remove(index).is_leaving();
         }
         let mut accepted = Accepted::default();
-        for name in &removals {
+        for removal in &removals {
+            let name = removal.name();
+            // The end of an earlier start changes nothing while a later one answers.
+            let is_earlier = self.spec.has_heartbeats
+                && removal.incarnation().is_some_and(|it| Some(it) < answering(name));
             let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
-            if !is_present && self.leave(name, left_parts) {
+            if !is_present && !is_earlier && self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));
             }
         }
@@ -217,6 +239,7 @@ impl Topology {
             };
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
+            known.is_heartbeat = self.spec.has_heartbeats;
             if is_changed {
                 let recovery = recovery(known, &node);
                 accepted.changes.push(NodeChange { recovery, ..NodeChange::new(node.name()) });
@@ -244,27 +267,27 @@ impl Topology {
         nodes.truncate(room);
         accepted.changes.extend(nodes.iter().map(|node| NodeChange::new(node.name())));
         let many = nodes.len() >= self.nodes.len();
-        let nodes = nodes.into_iter().map(|node| (node.name().clone(), ReportedNode::new(node, part, now)));
+        let is_heartbeat = self.spec.has_heartbeats;
+        let nodes = nodes
+            .into_iter()
+            .map(|node| (node.name().clone(), ReportedNode::new(node, is_heartbeat, part, now)));
         if many {
             // A tree that is built in one step takes half the memory.
             self.nodes.append(&mut nodes.collect());
         } else {
             self.nodes.extend(nodes);
         }
-        if self.nodes.len() > self.spec.members_max {
-            self.check_removals(now.instant);
-        }
     }
 
     /// Returns how many new nodes the topology can take.
     ///
     /// Only confirmed nodes count for `members_max`, so that a rollout can replace all nodes at the same
-    /// time. Together with the missing ones, the limit is twice that number. Silent nodes are evicted when
-    /// room is needed.
+    /// time. Together with the missing ones, the limit is twice that number. Silent nodes that are down are
+    /// evicted when room is needed.
     fn room(&self) -> usize {
         let (max, all) = (self.spec.members_max, self.nodes.len());
         let confirmed = all.saturating_sub(self.unconfirmed.len());
-        let silent = self.unconfirmed().filter(|(_, node)| node.absence() == Some(Absence::Silent)).count();
+        let silent = self.unconfirmed().filter(|(_, node)| node.is_evictable()).count();
         max.saturating_sub(confirmed).min(max.saturating_mul(2).saturating_sub(all.saturating_sub(silent)))
     }
 }
@@ -301,7 +324,7 @@ fn recovery(known: &ReportedNode, node: &Node) -> Recovery {
     let incarnations = known.node.incarnation().zip(node.incarnation());
     if incarnations.is_some_and(|(old, new)| old != new) {
         Recovery::Started
-    } else if node.is_available() && !known.node.is_available() {
+    } else if node.serves() && !known.node.serves() {
         Recovery::Ready
     } else if known.absence() == Some(Absence::Silent) {
         Recovery::Resumed

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::prune::PrunePolicy;
 use crate::{
-    connections::Reachability,
     node::Node,
+    reason::{Reason, ReasonCode},
     status::{MissingCause, MissingNode},
     time::Now,
 };
@@ -22,13 +22,18 @@ pub(super) type Parts = u64;
 #[derive(Debug)]
 pub(crate) struct ReportedNode {
     /// The node as it was last reported.
-    pub(crate) node: Node,
-    pub(crate) since: SystemTime,
+    pub(super) node: Node,
+    /// Whether the node has sent that report itself. After a change of the strategy, the reports of a topology
+    /// can differ in this.
+    pub(super) is_heartbeat: bool,
+    pub(super) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
-    pub(crate) status: Status,
+    pub(super) status: Status,
+    /// Time of the removal, which the membership decides.
+    pub(super) removed_at: Option<Now>,
 }
 
 /// Whether a source confirms a node.
@@ -55,65 +60,82 @@ pub(crate) enum Absence {
     Replaced,
 }
 
+impl Status {
+    pub(crate) fn absence(self) -> Option<Absence> {
+        match self {
+            Self::Confirmed => None,
+            Self::Unconfirmed { absence, .. } => Some(absence),
+        }
+    }
+}
+
+impl Absence {
+    /// Returns the reason. Unless a removal `is_planned`, it also explains why the node stays.
+    pub(crate) fn reason(self, prune: &PrunePolicy, is_planned: bool) -> Reason {
+        let reason = match self {
+            Self::Missing { others_since: Some(_) } => "its strategy does not report it any more",
+            Self::Missing { others_since: None } => "the answers of its strategy are empty",
+            Self::Silent => "no heartbeats arrive from it",
+            Self::Restored => "its strategy has not reported it since the daemon restarted",
+            Self::Replaced => "its strategy has not reported it since the configuration changed",
+        };
+        let stays = match self {
+            _ if is_planned => "",
+            Self::Restored | Self::Replaced => "; it stays until the strategy has answered",
+            _ if prune.never => "; it stays because `prune` is \"never\"",
+            _ => "; it stays while it answers the failure detector, or its connection is up",
+        };
+        let code = if self == Self::Silent { ReasonCode::Silent } else { ReasonCode::Missing };
+        code.because(format!("{reason}{stays}"))
+    }
+}
+
 impl ReportedNode {
-    pub(super) fn new(node: Node, parts: Parts, now: Now) -> Self {
-        Self { node, since: now.wall, reported_at: now.instant, parts, status: Status::Confirmed }
+    pub(super) fn new(node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
+        let (since, reported_at) = (now.wall, now.instant);
+        Self { node, is_heartbeat, since, reported_at, parts, status: Status::Confirmed, removed_at: None }
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
+    pub(crate) fn is_heartbeat(&self) -> bool {
+        self.is_heartbeat
+    }
+
+    pub(crate) fn since(&self) -> SystemTime {
+        self.since
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.status
     }
 
     pub(crate) fn absence(&self) -> Option<Absence> {
-        match self.status {
-            Status::Confirmed => None,
-            Status::Unconfirmed { absence, .. } => Some(absence),
-        }
+        self.status.absence()
     }
 
-    /// Returns when the node is removed unless its source reports it again.
-    pub(crate) fn removed_at(&self, prune: &PrunePolicy, reachability: Reachability) -> Option<Now> {
-        let Status::Unconfirmed { absence, since } = self.status else { return None };
-        let latest = |since: Now, down: Now| if down.instant > since.instant { down } else { since };
-        match (absence, reachability) {
-            _ if prune.never => None,
-            (Absence::Missing { .. }, Reachability::Down { .. }) => Some(since),
-            (Absence::Missing { others_since }, Reachability::Up | Reachability::Unknown) => {
-                let held = since.later(prune.hold);
-                let removed = others_since.map(|since| since.later(prune.after));
-                removed.filter(|removed| removed.instant < held.instant).or(Some(held))
-            }
-            (Absence::Silent, Reachability::Down { since: down }) => {
-                Some(latest(since, down).later(FORGET_AFTER))
-            }
-            (Absence::Silent, Reachability::Unknown) => Some(since.later(FORGET_AFTER)),
-            (Absence::Silent, Reachability::Up) | (Absence::Restored | Absence::Replaced, _) => None,
-        }
+    /// Whether the node may be removed early, to make room for others.
+    pub(super) fn is_evictable(&self) -> bool {
+        self.absence() == Some(Absence::Silent) && self.removed_at.is_some()
     }
 
     /// Describes a node that its source does not confirm, for `explain` and the status.
-    pub(crate) fn missing(&self, prune: &PrunePolicy, reachability: Reachability) -> Option<MissingNode> {
+    pub(crate) fn missing(&self, prune: &PrunePolicy) -> Option<MissingNode> {
         let Status::Unconfirmed { absence, since } = self.status else { return None };
-        let removed_at = self.removed_at(prune, reachability).map(|at| at.wall);
-        let (cause, reason) = match absence {
-            Absence::Missing { others_since: Some(_) } => {
-                (MissingCause::NotListed, "its strategy does not report it any more")
-            }
-            Absence::Missing { others_since: None } => {
-                (MissingCause::NoNodes, "the answers of its strategy are empty")
-            }
-            Absence::Silent => (MissingCause::Silent, "no heartbeats arrive from it"),
-            Absence::Restored => {
-                (MissingCause::NoAnswer, "its strategy has not reported it since the daemon restarted")
-            }
-            Absence::Replaced => {
-                (MissingCause::NoAnswer, "its strategy has not reported it since the configuration changed")
-            }
-        };
-        let stays = match cause {
-            _ if removed_at.is_some() => "",
-            MissingCause::NoAnswer => "; it stays until the strategy has answered",
-            _ if prune.never => "; it stays because `prune` is \"never\"",
-            _ => "; it stays while its connection is up",
-        };
-        let (name, reason) = (self.node.name().clone(), format!("{reason}{stays}").into());
-        Some(MissingNode { name, cause, reason, since: since.wall, removed_at })
+        Some(MissingNode {
+            name: self.node.name().clone(),
+            cause: match absence {
+                Absence::Missing { others_since: Some(_) } => MissingCause::NotListed,
+                Absence::Missing { others_since: None } => MissingCause::NoNodes,
+                Absence::Silent => MissingCause::Silent,
+                Absence::Restored | Absence::Replaced => MissingCause::NoAnswer,
+            },
+            reason: absence.reason(prune, self.removed_at.is_some()),
+            since: since.wall,
+            removed_at: self.removed_at.map(|at| at.wall),
+        })
     }
 
     /// Postpones the removal by a time in which the source could not report.

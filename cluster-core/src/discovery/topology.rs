@@ -11,10 +11,11 @@ use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
 };
 use crate::{
-    connections::{ConnectorId, Reachability, Recovery},
+    connections::{ConnectorId, Recovery},
     name::{NodeName, TopologyName},
-    node::Node,
-    reason::Reason,
+    node::{Node, Readiness},
+    queue::Queue,
+    reason::{Reason, ReasonCode},
     status::Health,
     time::{Now, later},
 };
@@ -26,12 +27,17 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Settings of a topology that concern the membership.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct TopologySpec {
     /// Name of the topology.
     pub name: TopologyName,
-    /// Connector that connects the nodes. Without one, a node is up while its source reports it as ready.
+    /// Connector that connects the nodes. With one, a node is up only while it is connected.
     pub connector: Option<ConnectorId>,
+    /// Whether the nodes announce themselves, as with gossip and registries. Then each report is a heartbeat,
+    /// and describes its node. Otherwise, a report only shows that the node exists.
+    pub has_heartbeats: bool,
+    /// Whether the failure detector watches the nodes. Then being listed is not enough for the state `up`.
+    pub uses_failure_detector: bool,
     /// When a member is removed that the strategy does not report any more.
     pub prune: PrunePolicy,
     /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored.
@@ -41,30 +47,31 @@ pub struct TopologySpec {
 
 #[derive(Debug)]
 pub(crate) struct Topology {
-    pub(crate) spec: TopologySpec,
+    pub(super) spec: TopologySpec,
     pub(super) nodes: BTreeMap<NodeName, ReportedNode>,
     /// Names of the nodes that are not confirmed.
     pub(super) unconfirmed: BTreeSet<NodeName>,
     /// Last answer of each part of the source, or of the source if it has no parts.
     pub(super) answers: Vec<Answer>,
     /// Whether the strategy has not reported a list since its start. Changes need a list as their base.
-    pub(crate) awaits_list: bool,
+    pub(super) awaits_list: bool,
     /// Whether the nodes of the source are known: each part of it has answered, or they were restored.
-    pub(crate) has_answered: bool,
+    pub(super) has_answered: bool,
     /// Whether the source reports the local node as leaving. A draining node makes no connections.
-    pub(crate) is_local_leaving: bool,
+    pub(super) is_local_leaving: bool,
     /// Health that the strategy or its supervisor reported.
-    pub(crate) health: (Health, Option<Reason>),
+    pub(super) health: (Health, Option<Reason>),
     /// Why the last report was refused.
-    pub(crate) refusal: Option<Reason>,
+    pub(super) refusal: Option<Reason>,
     /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
-    pub(crate) ttl: Option<Duration>,
+    ttl: Option<Duration>,
     /// Since when reports can arrive: the strategy runs, and the daemon was not frozen.
     listening_since: Option<Instant>,
-    /// Next search for silent nodes, and for nodes to remove. Both are lower bounds, so that a heartbeat does
-    /// not have to reschedule a timer.
+    /// Next search for silent nodes. It is a lower bound, so that a heartbeat does not have to reschedule a
+    /// timer.
     expiry_due: Option<Instant>,
-    removal_due: Option<Instant>,
+    /// Nodes by the time of their removal.
+    removals: Queue,
     /// When the strategy stopped. Until it runs again, no time passes for its nodes.
     stopped_at: Option<Instant>,
 }
@@ -84,7 +91,7 @@ pub(super) struct Answer {
 pub(crate) struct NodeChange {
     pub(crate) node: NodeName,
     pub(crate) recovery: Recovery,
-    pub(crate) reason: Option<&'static str>,
+    pub(crate) reason: Option<Reason>,
 }
 
 impl NodeChange {
@@ -93,10 +100,10 @@ impl NodeChange {
     }
 
     pub(super) fn left(node: &NodeName) -> Self {
-        Self::because(node, "the node left")
+        Self::because(node, ReasonCode::Left.because("the node left"))
     }
 
-    fn because(node: &NodeName, reason: &'static str) -> Self {
+    fn because(node: &NodeName, reason: Reason) -> Self {
         Self { reason: Some(reason), ..Self::new(node) }
     }
 }
@@ -108,6 +115,22 @@ pub(super) struct CompleteAnswer {
     pub(super) part: Parts,
     pub(super) is_empty: bool,
     pub(super) at: Now,
+}
+
+impl TopologySpec {
+    /// Returns the settings for a list of up to 100,000 nodes, without a connector and a failure detector.
+    #[must_use]
+    pub fn new(name: TopologyName) -> Self {
+        let prune = PrunePolicy::default();
+        Self {
+            name,
+            connector: None,
+            has_heartbeats: false,
+            uses_failure_detector: false,
+            prune,
+            members_max: 100_000,
+        }
+    }
 }
 
 impl Topology {
@@ -125,9 +148,48 @@ impl Topology {
             ttl: None,
             listening_since: None,
             expiry_due: None,
-            removal_due: None,
+            removals: Queue::default(),
             stopped_at: None,
         }
+    }
+
+    pub(crate) fn spec(&self) -> &TopologySpec {
+        &self.spec
+    }
+
+    pub(crate) fn set_spec(&mut self, spec: TopologySpec) {
+        self.spec = spec;
+    }
+
+    /// Returns the health that the strategy or its supervisor reported. The reason for a refused report is
+    /// more precise.
+    pub(crate) fn health(&self) -> (Health, Option<Reason>) {
+        match (&self.refusal, self.health.0) {
+            (None, _) | (_, Health::Denied | Health::Stopped) => self.health.clone(),
+            (refusal, _) => (Health::Degraded, refusal.clone()),
+        }
+    }
+
+    pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>) {
+        self.health = (health, reason);
+        self.has_answered |= health == Health::Running;
+    }
+
+    /// Whether time passes for the nodes. A failure of the strategy must not remove any.
+    pub(crate) fn is_running(&self) -> bool {
+        self.stopped_at.is_none()
+    }
+
+    pub(crate) fn has_answered(&self) -> bool {
+        self.has_answered
+    }
+
+    pub(crate) fn is_local_leaving(&self) -> bool {
+        self.is_local_leaving
+    }
+
+    pub(crate) fn ttl(&self) -> Option<Duration> {
+        self.ttl
     }
 
     pub(crate) fn get(&self, node: &NodeName) -> Option<&ReportedNode> {
@@ -166,23 +228,22 @@ impl Topology {
         self.ttl.filter(|_| is_awaited).map(|ttl| later(since, ttl))
     }
 
-    /// Whether this topology allows an attempt to connect a node that is due since `due`.
+    /// Whether a heartbeat of a node has just arrived, and not before `since`.
     ///
-    /// If reports expire, the nodes announce themselves. Then each attempt requires its own announcement, as
-    /// in libcluster. Otherwise, it could reach a node of another cluster that has received the name of a
-    /// crashed node.
-    pub(crate) fn allows_attempt(&self, name: &NodeName, due: Instant, now: Instant) -> bool {
+    /// While reports do not expire, as in an outage of a registry, no node can send one. Then no attempt to
+    /// connect has to wait.
+    pub(crate) fn has_heartbeat(&self, name: &NodeName, since: Instant, now: Instant) -> bool {
         let Some(node) = self.nodes.get(name) else { return false };
         if self.ttl.is_none() {
-            // Until the first report, it is unknown whether reports expire. A source that fails sends none.
             return !(self.awaits_list && matches!(self.health.0, Health::Starting | Health::Running));
         }
         let at = self.reported_at(node);
-        node.status == Status::Confirmed && at >= due && now <= later(at, ANNOUNCEMENT_AGE_MAX)
+        node.status == Status::Confirmed && at >= since && now <= later(at, ANNOUNCEMENT_AGE_MAX)
     }
 
     /// Removes a node, and returns whether it was known.
     pub(crate) fn remove(&mut self, node: &NodeName) -> bool {
+        self.set_removal(node, None);
         self.unconfirmed.remove(node);
         self.nodes.remove(node).is_some()
     }
@@ -192,10 +253,9 @@ impl Topology {
         let name = node.name().clone();
         let absence = if is_silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
-        self.nodes
-            .insert(name.clone(), ReportedNode { since, status, ..ReportedNode::new(node, Parts::MAX, now) });
+        let reported = ReportedNode::new(node, self.spec.has_heartbeats, Parts::MAX, now);
+        self.nodes.insert(name.clone(), ReportedNode { since, status, ..reported });
         self.unconfirmed.insert(name);
-        self.removal_due = Some(now.instant);
         self.has_answered = true;
     }
 
@@ -212,6 +272,21 @@ impl Topology {
         self.is_local_leaving = false;
         self.awaits_list = true;
         self.ttl = None;
+    }
+
+    /// Handles a new name of the local node, which the source may have reported as another node.
+    pub(crate) fn set_local(&mut self, name: &NodeName) {
+        self.is_local_leaving =
+            self.get(name).is_some_and(|local| !local.is_heartbeat && local.node.is_leaving());
+        self.remove(name);
+    }
+
+    /// Sets the time when a node is removed.
+    pub(crate) fn set_removal(&mut self, name: &NodeName, at: Option<Now>) {
+        if let Some(node) = self.nodes.get_mut(name) {
+            let old = std::mem::replace(&mut node.removed_at, at);
+            self.removals.reschedule(name, old.map(|at| at.instant), at.map(|at| at.instant));
+        }
     }
 
     /// Handles a node that has left some parts of the source. Returns whether the node was removed, which
@@ -245,7 +320,7 @@ impl Topology {
             }
             return None;
         }
-        if node.node.is_leaving() || !node.node.is_ready() {
+        if !node.is_heartbeat && node.node.readiness() != Readiness::Ready {
             self.remove(name);
             return Some(NodeChange::left(name));
         }
@@ -262,99 +337,69 @@ impl Topology {
         }
         node.status = status;
         self.unconfirmed.insert(name.clone());
-        self.removal_due = Some(at.instant);
         Some(NodeChange::new(name))
     }
 
-    /// Returns the next deadline. A stopped strategy has none, because a failure must not remove nodes.
+    /// Returns the next deadline.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let due = self.expiry_due.into_iter().chain(self.removal_due).min();
-        due.filter(|_| self.stopped_at.is_none())
+        let due = self.expiry_due.into_iter().chain(self.removals.next_due()).min();
+        due.filter(|_| self.is_running())
     }
 
-    /// Recomputes the removals with the next time-out, because they depend on connections and settings.
-    pub(crate) fn check_removals(&mut self, now: Instant) {
-        if !self.unconfirmed.is_empty() {
-            self.removal_due = Some(now);
+    /// Finds the nodes that were not reported again in time.
+    pub(crate) fn expire(&mut self, now: Now) -> Vec<NodeChange> {
+        if !self.is_running() || self.expiry_due.is_none_or(|due| due > now.instant) {
+            return Vec::new();
         }
-    }
-
-    pub(crate) fn handle_timeout(
-        &mut self,
-        now: Now,
-        reachability: impl Fn(&NodeName) -> Reachability,
-    ) -> Vec<NodeChange> {
-        let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now.instant);
-        let mut changes = Vec::new();
-        if self.stopped_at.is_some() {
-            return changes;
-        }
-        if is_due(self.expiry_due) {
-            self.expire(now, &mut changes);
-        }
-        if is_due(self.removal_due) {
-            self.remove_due(now.instant, reachability, &mut changes);
+        let expiries = self.nodes.iter().filter_map(|(name, node)| Some((name, self.expires_at(node)?)));
+        let (silent, others): (Vec<_>, Vec<_>) = expiries.partition(|(_, at)| *at <= now.instant);
+        let next = others.into_iter().map(|(_, at)| at).min();
+        let reason = ReasonCode::Silent.because("no heartbeat arrived in time");
+        let changes: Vec<_> =
+            silent.into_iter().map(|(name, _)| NodeChange::because(name, reason.clone())).collect();
+        self.expiry_due = next.map(|next| next.min(later(now.instant, EXPIRY_INTERVAL)));
+        for change in &changes {
+            if let Some(node) = self.nodes.get_mut(&change.node) {
+                node.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
+                self.unconfirmed.insert(change.node.clone());
+            }
         }
         changes
     }
 
-    /// Finds the nodes that were not reported again in time. A node that was leaving has left.
-    fn expire(&mut self, now: Now, changes: &mut Vec<NodeChange>) {
-        let expiries = self.nodes.iter().filter_map(|(name, node)| Some((name, self.expires_at(node)?)));
-        let (silent, others): (Vec<_>, Vec<_>) = expiries.partition(|(_, at)| *at <= now.instant);
-        let next = others.into_iter().map(|(_, at)| at).min();
-        let next = next.map(|next| next.min(later(now.instant, EXPIRY_INTERVAL)));
-        let silent: Vec<_> = silent.into_iter().map(|(name, _)| name.clone()).collect();
-        self.expiry_due = next;
-        if !silent.is_empty() {
-            self.removal_due = Some(now.instant);
+    /// Removes the nodes whose time has come. Beyond `members_max`, the nodes that have been down longest make
+    /// room for others.
+    pub(crate) fn remove_due(&mut self, now: Instant) -> Vec<NodeChange> {
+        let mut changes = Vec::new();
+        while self.is_running()
+            && let Some(node) = self.next_removal(now)
+        {
+            let change = match (node.status, node.removed_at) {
+                (Status::Unconfirmed { absence: Absence::Silent, since }, at) if at != Some(since) => {
+                    NodeChange::because(node.node.name(), ReasonCode::Expired.because("down for too long"))
+                }
+                (Status::Unconfirmed { absence: Absence::Silent, .. }, _) => {
+                    NodeChange::left(node.node.name())
+                }
+                _ => NodeChange::because(
+                    node.node.name(),
+                    ReasonCode::Missing.because("no longer reported by its strategy"),
+                ),
+            };
+            self.remove(&change.node);
+            changes.push(change);
         }
-        for name in silent {
-            let node = self.nodes.get_mut(&name).filter(|node| !node.node.is_leaving());
-            if let Some(node) = node {
-                node.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
-                self.unconfirmed.insert(name.clone());
-                changes.push(NodeChange::because(&name, "no heartbeat arrived in time"));
-            } else {
-                self.remove(&name);
-                changes.push(NodeChange::left(&name));
-            }
-        }
+        changes
     }
 
-    /// Removes the nodes that were not confirmed for too long.
-    fn remove_due(
-        &mut self,
-        now: Instant,
-        reachability: impl Fn(&NodeName) -> Reachability,
-        changes: &mut Vec<NodeChange>,
-    ) {
-        let (mut due, mut silent) = (Vec::new(), Vec::new());
-        self.removal_due = None;
-        for (name, node) in self.unconfirmed() {
-            match self.removed_at(node, reachability(name)) {
-                Some(at) if at <= now => due.push(name.clone()),
-                Some(at) if node.absence() == Some(Absence::Silent) => silent.push((at, name.clone())),
-                _ => {}
+    fn next_removal(&self, now: Instant) -> Option<&ReportedNode> {
+        match self.removals.oldest(now) {
+            Some(name) => self.nodes.get(name),
+            None if self.nodes.len() <= self.spec.members_max => None,
+            None => {
+                self.removals.iter().filter_map(|name| self.nodes.get(name)).find(|node| node.is_evictable())
             }
         }
-        // The nodes that have been down longest make room for others.
-        silent.sort_unstable();
-        let excess = self.nodes.len().saturating_sub(due.len()).saturating_sub(self.spec.members_max);
-        due.extend(silent.drain(..excess.min(silent.len())).map(|(_, name)| name));
-        for name in &due {
-            let is_silent = self.nodes.get(name).is_some_and(|node| node.absence() == Some(Absence::Silent));
-            let reason = if is_silent { "down for too long" } else { "no longer reported by its strategy" };
-            self.remove(name);
-            changes.push(NodeChange::because(name, reason));
-        }
-        let left = self.unconfirmed();
-        let left = left.filter_map(|(name, node)| self.removed_at(node, reachability(name)));
-        self.removal_due = left.min();
-    }
-
-    fn removed_at(&self, node: &ReportedNode, reachability: Reachability) -> Option<Instant> {
-        node.removed_at(&self.spec.prune, reachability).map(|at| at.instant)
     }
 
     /// Handles the end of the strategy.
@@ -370,11 +415,10 @@ impl Topology {
     }
 
     /// Skips time in which no report could arrive: silent nodes have their full time again, and removals are
-    /// later.
+    /// later. Decide about the unconfirmed nodes again afterwards.
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
         self.expiry_due = self.ttl.map(|ttl| later(now, ttl.min(EXPIRY_INTERVAL)));
-        self.removal_due = self.removal_due.map(|due| later(due, time));
         for name in &self.unconfirmed {
             if let Some(node) = self.nodes.get_mut(name) {
                 node.skip(time);

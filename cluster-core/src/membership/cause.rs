@@ -1,6 +1,9 @@
 //! Cause of a change of a member.
 
-use crate::{name::TopologyName, reason::Reason};
+use crate::{
+    name::TopologyName,
+    reason::{Reason, ReasonCode},
+};
 
 /// Cause of a change, for the events.
 #[derive(Debug, Clone, Default)]
@@ -14,7 +17,12 @@ pub(super) struct Cause {
 }
 
 impl Cause {
-    pub(super) fn new(topology: &TopologyName, reason: &str) -> Self {
-        Self { topology: Some(topology.clone()), reason: Some(reason.into()), ..Self::default() }
+    pub(super) fn new(topology: &TopologyName, reason: Option<Reason>) -> Self {
+        Self { topology: Some(topology.clone()), reason, ..Self::default() }
+    }
+
+    /// Returns a change of the configuration as the cause.
+    pub(super) fn reconfigured(topology: &TopologyName, reason: &str) -> Self {
+        Self::new(topology, Some(ReasonCode::Reconfigured.because(reason)))
     }
 }

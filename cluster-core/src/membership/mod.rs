@@ -12,14 +12,19 @@
 //!
 //! After each call, execute the effects, and publish the events with [`Membership::snapshot`].
 //!
-//! Members are derived from the reports of the strategies and from the connections. Events are derived from
-//! changes of members. So they always agree.
+//! Each input changes the evidence about some nodes. One pure function, `decide`, turns the evidence about a
+//! node into its state, its reason, the permission to dial it, and the time of its removal. Events are derived
+//! from changes of members, so both always agree.
 
 mod cause;
+mod changes;
+mod damping;
+mod decision;
+mod evidence;
 mod explain;
 mod members;
-mod observations;
-mod observed;
+mod overview;
+mod record;
 mod restore;
 mod status;
 
@@ -27,14 +32,14 @@ mod status;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use imbl::OrdMap;
 
-use self::{cause::Cause, observed::Observed};
+use self::{cause::Cause, overview::Overview, record::Record};
 pub use crate::{
     connections::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
@@ -43,13 +48,15 @@ pub use crate::{
     discovery::{FORGET_AFTER, PARTS_MAX, PrunePolicy, ReportRefused, TopologySpec},
 };
 use crate::{
-    connections::{ConnectionChange, Connector, Demand, Reachability, Recovery, Wanted},
-    discovery::{Absence, Accepted, NodeChange, Topology},
+    connections::{ConnectionChange, Connector, Recovery},
+    discovery::{NodeChange, Topology},
     event::Event,
     member::Member,
     name::{NodeName, TopologyName},
     node::Node,
-    reason::Reason,
+    observation::Observation,
+    queue::Queue,
+    reason::{Reason, ReasonCode},
     snapshot::Snapshot,
     status::{Health, TopologyStatus},
     time::Now,
@@ -60,9 +67,6 @@ use crate::{
 /// absence must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls this
 /// local health.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
-/// Maximum number of nodes that [`Membership::solicited`] returns. If more connections are lost, the other
-/// ends have lost them too, and announce themselves without a request.
-pub const SOLICITED_MAX: usize = 16;
 
 /// Initial state of a membership.
 #[derive(Debug, Clone, Default)]
@@ -84,14 +88,13 @@ pub struct MembershipOptions {
 ///
 /// use cluster_core::{
 ///     Membership, Node, Now, Report, TopologyName, View,
-///     membership::{MembershipOptions, PrunePolicy, TopologySpec},
+///     membership::{MembershipOptions, TopologySpec},
 /// };
 ///
 /// let now = Now { instant: Instant::now(), wall: SystemTime::now() };
 /// let mut membership = Membership::new(MembershipOptions::default(), now);
 /// let shop = TopologyName::try_new("shop")?;
-/// let prune = PrunePolicy::default();
-/// membership.add_topology(TopologySpec { name: shop.clone(), connector: None, prune, members_max: 100 }, now);
+/// membership.add_topology(TopologySpec::new(shop.clone()), now);
 /// membership.strategy_started(&shop, now);
 /// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
 /// membership.handle_report(&shop, Report::Reset(View::complete([a.clone(), b])), now)?;
@@ -115,16 +118,19 @@ pub struct Membership {
     local: Option<Node>,
     /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
+    /// See [`SavedEvidence::runtime_attributes`](crate::SavedEvidence::runtime_attributes).
+    runtime_attributes: Arc<[String]>,
     revision: u64,
     random: fastrand::Rng,
     members: OrdMap<NodeName, Arc<Member>>,
     statuses: OrdMap<TopologyName, Arc<TopologyStatus>>,
     topologies: BTreeMap<TopologyName, Topology>,
     connectors: BTreeMap<ConnectorId, Connector>,
-    /// Results of the failure detector, for members only.
-    observations: BTreeMap<NodeName, Observed>,
-    /// Members that prevent [`Membership::is_monitored`].
-    unmonitored: BTreeSet<NodeName>,
+    /// Records of the members that send heartbeats, or that the failure detector watches.
+    records: BTreeMap<NodeName, Record>,
+    /// Damped members by the end of their damping.
+    releases: Queue,
+    overview: Overview,
     /// Attempts of connectors that were removed, so that the counters never decrease.
     dials: Dials,
     effects: Vec<Effect>,
@@ -139,14 +145,16 @@ impl Membership {
         let mut membership = Self {
             local: None,
             absence: None,
+            runtime_attributes: Arc::default(),
             revision,
             random: fastrand::Rng::with_seed(seed),
             members,
             statuses: OrdMap::new(),
             topologies: BTreeMap::new(),
             connectors: BTreeMap::new(),
-            observations: BTreeMap::new(),
-            unmonitored: BTreeSet::new(),
+            records: BTreeMap::new(),
+            releases: Queue::default(),
+            overview: Overview::default(),
             dials: Dials::default(),
             effects: Vec::new(),
             events: Vec::new(),
@@ -160,27 +168,36 @@ impl Membership {
     /// Sets or changes the local node. Reports about its name are ignored from now on, and no connection to
     /// it is made.
     pub fn set_local(&mut self, node: Node, now: Now) {
+        self.detect_freeze(now);
         let name = node.name().clone();
         let previous = self.local.replace(node);
         if previous.as_ref().is_none_or(|previous| *previous.name() != name) {
-            for topology in self.topologies.values_mut() {
-                topology.is_local_leaving = topology.get(&name).is_some_and(|local| local.node.is_leaving());
-                topology.remove(&name);
-            }
+            self.topologies.values_mut().for_each(|topology| topology.set_local(&name));
         }
         for connector in self.connectors.values_mut() {
             connector.remove(&name);
         }
         if let Some(previous) = previous.filter(|previous| *previous.name() != name) {
-            self.refresh(previous.name(), &Cause::default(), now);
+            let reason = Some(ReasonCode::Left.because("the local node has another name"));
+            self.refresh(previous.name(), &Cause { reason, ..Cause::default() }, now);
         }
-        self.refresh(&name, &Cause::default(), now);
+        self.update(&name, Recovery::None, &Cause::default(), now);
         self.finish(now);
     }
 
-    /// Sets whether the local node is up, or why it is not. Without a call, it is up.
+    /// Sets the keys of the attributes of the local node that were changed at run time. The next change of the
+    /// local node, or of its presence, saves them.
+    pub fn set_runtime_attributes(&mut self, keys: impl IntoIterator<Item = String>) {
+        self.runtime_attributes = keys.into_iter().collect();
+    }
+
+    /// Sets whether the local node is up, or why it is not. Without a call, it is up. A reason without a code
+    /// receives [`ReasonCode::NotReady`].
     pub fn set_presence(&mut self, presence: Result<(), Reason>, now: Now) {
-        self.absence = presence.err();
+        self.absence = presence.err().map(|reason| {
+            let code = reason.code().unwrap_or(ReasonCode::NotReady);
+            reason.with_code(code)
+        });
         if let Some(name) = self.local_name().cloned() {
             self.refresh(&name, &Cause::default(), now);
         }
@@ -203,7 +220,8 @@ impl Membership {
     pub fn remove_connector(&mut self, id: ConnectorId, now: Now) {
         let Some(connector) = self.connectors.remove(&id) else { return };
         self.dials = self.dials + connector.dials;
-        let cause = Cause { reason: Some("its connector was removed".into()), ..Cause::default() };
+        let reason = Some(ReasonCode::Reconfigured.because("its connector was removed"));
+        let cause = Cause { reason, ..Cause::default() };
         for node in connector.connections().keys() {
             self.refresh(node, &cause, now);
         }
@@ -231,15 +249,16 @@ impl Membership {
         let Some(topology) = self.topologies.get_mut(&spec.name) else {
             return self.add_topology(spec, now);
         };
-        let name = spec.name.clone();
-        let has_other_connector = topology.spec.connector != spec.connector;
-        topology.spec = spec;
-        topology.check_removals(now.instant);
-        if has_other_connector {
-            let nodes: Vec<_> = topology.names().cloned().collect();
-            let cause = Cause::new(&name, "its topology has another connector");
-            for node in &nodes {
-                self.update(node, Recovery::None, &cause, now);
+        let old = topology.spec().clone();
+        if old != spec {
+            let cause = if old.connector == spec.connector {
+                Cause::default()
+            } else {
+                Cause::reconfigured(&old.name, "its topology has another connector")
+            };
+            topology.set_spec(spec);
+            for node in Vec::from_iter(topology.names().cloned()) {
+                self.update(&node, Recovery::None, &cause, now);
             }
         }
         self.finish(now);
@@ -248,18 +267,15 @@ impl Membership {
     /// Handles a changed configuration of the strategy. The members stay until the new source has answered.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
         let Some(topology) = self.topologies.get_mut(name) else { return };
-        let unconfirmed: Vec<_> = topology.unconfirmed().map(|(node, _)| node.clone()).collect();
         topology.replace_source(now);
-        for node in &unconfirmed {
-            self.refresh(node, &Cause::default(), now);
-        }
+        self.refresh_unconfirmed(name, now);
         self.finish(now);
     }
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
         let Some(topology) = self.topologies.remove(name) else { return };
-        let cause = Cause::new(name, "the topology was removed");
+        let cause = Cause::reconfigured(name, "the topology was removed");
         for node in topology.names() {
             self.update(node, Recovery::None, &cause, now);
         }
@@ -270,6 +286,7 @@ impl Membership {
     pub fn strategy_started(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.start(now.instant);
+            self.refresh_unconfirmed(name, now);
             self.finish(now);
         }
     }
@@ -285,8 +302,7 @@ impl Membership {
     pub fn set_health(&mut self, name: &TopologyName, health: Health, reason: Option<Reason>, now: Now) {
         self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
-            topology.health = (health, reason);
-            topology.has_answered |= health == Health::Running;
+            topology.set_health(health, reason);
             self.resume_attempts(now);
             self.finish(now);
         }
@@ -308,27 +324,21 @@ impl Membership {
         let Some(topology) = self.topologies.get_mut(name) else {
             return Err(ReportRefused::UnknownTopology(name.clone()));
         };
-        let accepted = topology.handle_report(report, local, now);
-        topology.refusal = match &accepted {
-            Ok(Accepted { refused: 0, .. }) => None,
-            Ok(Accepted { refused, .. }) => {
-                let max = topology.spec.members_max;
-                let message = format!("new nodes are ignored ({refused}): the topology has {max} members");
-                Some(Reason::new(message).with_help("raise members_max of the topology"))
-            }
-            Err(refused) => Some(refused.to_string().into()),
-        };
-        if accepted.is_ok() && topology.health.0 == Health::Starting {
-            topology.health = (Health::Running, None);
-        }
-        let result = accepted.map(|Accepted { changes, refused }| {
-            self.handle_topology_timeout(name, now);
-            self.apply(name, changes, now);
+        let answering = |node: &NodeName| self.records.get(node)?.answering();
+        let result = topology.handle_report(report, local, answering, now).map(|accepted| {
+            self.apply(name, accepted.changes, now);
             self.resume_attempts(now);
-            refused
+            accepted.refused
         });
         self.finish(now);
         result
+    }
+
+    /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
+    pub fn handle_observation(&mut self, name: &NodeName, observation: Observation, now: Now) {
+        self.detect_freeze(now);
+        self.observe(name, observation, now);
+        self.finish(now);
     }
 
     /// Removes a node that its strategies do not report any more. Returns the topologies that had the node. A
@@ -344,7 +354,8 @@ impl Membership {
             })
             .collect();
         for name in &names {
-            self.update(node, Recovery::None, &Cause::new(name, "an operator removed the node"), now);
+            let reason = ReasonCode::Forgotten.because("an operator removed the node");
+            self.update(node, Recovery::None, &Cause::new(name, Some(reason)), now);
         }
         self.finish(now);
         names
@@ -353,58 +364,22 @@ impl Membership {
     /// Handles the changes of nodes in a topology.
     fn apply(&mut self, topology: &TopologyName, changes: Vec<NodeChange>, now: Now) {
         for NodeChange { node, recovery, reason } in changes {
-            let reason = reason.map(Into::into);
-            let has_restarted = recovery == Recovery::Started;
-            let cause = Cause { topology: Some(topology.clone()), reason, has_restarted, has_failed: false };
-            self.update(&node, recovery, &cause, now);
+            self.update(&node, recovery, &Cause::new(topology, reason), now);
         }
     }
 
-    /// Updates the connections of a node and its member after a change in a topology.
-    fn update(&mut self, node: &NodeName, recovery: Recovery, cause: &Cause, now: Now) {
-        let connectors: Vec<_> = self.connectors.keys().copied().collect();
-        for id in connectors {
-            let demand = self.demand(id, node, recovery);
-            if let Some(connector) = self.connectors.get_mut(&id) {
-                connector.handle_demand(node, demand, now);
-            }
+    /// Decides again about the nodes that a topology does not confirm, because their deadlines have changed.
+    fn refresh_unconfirmed(&mut self, name: &TopologyName, now: Now) {
+        let unconfirmed = self.topologies.get(name).into_iter().flat_map(Topology::unconfirmed);
+        for node in Vec::from_iter(unconfirmed.map(|(node, _)| node.clone())) {
+            self.update(&node, Recovery::None, &Cause::default(), now);
         }
-        self.refresh(node, cause, now);
-    }
-
-    /// Returns what the topologies of a connector want of the connection to a node.
-    fn demand(&self, connector: ConnectorId, node: &NodeName, recovery: Recovery) -> Demand {
-        let mut addresses: Vec<String> = Vec::new();
-        let observed = self.observed(node);
-        let (mut is_wanted, mut is_silent) = (false, !observed.is_alive());
-        let mut is_kept = observed.is_alive() && !observed.is_available();
-        for topology in self.topologies.values() {
-            let Some(reported) = topology.get(node) else { continue };
-            // If one source reports that the node leaves or is not ready, no connector dials it.
-            is_kept |= !observed.current(reported).is_available();
-            if topology.spec.connector == Some(connector) {
-                is_wanted = true;
-                is_silent &= reported.absence() == Some(Absence::Silent);
-                for address in reported.node.addresses() {
-                    if !addresses.iter().any(|known| known == address) {
-                        addresses.push(address.to_owned());
-                    }
-                }
-            }
-        }
-        let wanted = match (is_wanted, is_kept || is_silent) {
-            (false, _) => Wanted::No,
-            (true, true) => Wanted::Keep,
-            (true, false) => Wanted::Yes,
-        };
-        Demand { wanted, addresses: addresses.into(), recovery }
     }
 
     /// Ends each input: derives the members of changed connections, removes nodes that are due, starts
     /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
-        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving)
-            || self.topologies.values().any(|topology| topology.is_local_leaving);
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || self.is_terminating();
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
@@ -415,11 +390,10 @@ impl Membership {
             }
         }
         let topologies: Vec<_> = self.topologies.keys().cloned().collect();
-        for name in &topologies {
-            self.handle_topology_timeout(name, now);
-        }
+        // A removal can end the connection for which another topology has kept the node.
+        while topologies.iter().filter(|name| self.expire(name, now)).count() > 0 {}
         for (id, connector) in &mut self.connectors {
-            connector.start_due(now, attempt_filter(&self.topologies, &self.observations, *id, now));
+            connector.start_due(now, heartbeat_filter(&self.topologies, *id, now));
             self.effects.extend(connector.take_effects());
         }
         self.publish_statuses(now);
@@ -428,18 +402,18 @@ impl Membership {
     /// Schedules the attempts whose nodes have announced themselves.
     fn resume_attempts(&mut self, now: Now) {
         for (id, connector) in &mut self.connectors {
-            connector.resume(now, attempt_filter(&self.topologies, &self.observations, *id, now));
+            connector.resume(now, heartbeat_filter(&self.topologies, *id, now));
         }
     }
 
-    fn handle_topology_timeout(&mut self, name: &TopologyName, now: Now) {
-        let Some(topology) = self.topologies.get_mut(name) else { return };
-        let connector = topology.spec.connector.and_then(|id| self.connectors.get(&id));
-        let reachability = |node: &NodeName| {
-            connector.map_or(Reachability::Unknown, |connector| connector.reachability(node))
-        };
-        let changes = topology.handle_timeout(now, reachability);
-        self.apply(name, changes, now);
+    /// Finds the silent nodes of a topology, and removes those that are due. Returns whether any was removed.
+    fn expire(&mut self, name: &TopologyName, now: Now) -> bool {
+        let silent = self.topologies.get_mut(name).map(|topology| topology.expire(now));
+        self.apply(name, silent.unwrap_or_default(), now);
+        let removed = self.topologies.get_mut(name).map(|topology| topology.remove_due(now.instant));
+        let has_removed = removed.as_ref().is_some_and(|removed| !removed.is_empty());
+        self.apply(name, removed.unwrap_or_default(), now);
+        has_removed
     }
 
     fn connections_changed(
@@ -450,13 +424,10 @@ impl Membership {
     ) {
         for (node, ConnectionChange { reason, has_failed }) in changes {
             let mut topologies =
-                self.topologies.iter().filter(|(_, topology)| topology.spec.connector == Some(id));
+                self.topologies.iter().filter(|(_, topology)| topology.spec().connector == Some(id));
             let topology = topologies.find(|(_, topology)| topology.get(&node).is_some());
             let topology = topology.map(|(name, _)| name.clone());
             self.refresh(&node, &Cause { topology, reason, has_failed, has_restarted: false }, now);
-        }
-        for topology in self.topologies.values_mut().filter(|topology| topology.spec.connector == Some(id)) {
-            topology.check_removals(now.instant);
         }
     }
 
@@ -464,7 +435,8 @@ impl Membership {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let connectors = self.connectors.values().filter_map(Connector::poll_timeout);
-        self.topologies.values().filter_map(Topology::poll_timeout).chain(connectors).min()
+        let topologies = self.topologies.values().filter_map(Topology::poll_timeout);
+        topologies.chain(connectors).chain(self.releases.next_due()).min()
     }
 
     /// Handles all deadlines that have passed. Call it at the time that [`Membership::poll_timeout`] returns.
@@ -472,6 +444,9 @@ impl Membership {
         self.detect_freeze(now);
         for connector in self.connectors.values_mut() {
             connector.handle_timeout(now);
+        }
+        while let Some(node) = self.releases.oldest(now.instant).cloned() {
+            self.update(&node, Recovery::None, &Cause::default(), now);
         }
         self.finish(now);
     }
@@ -482,6 +457,9 @@ impl Membership {
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));
         if delay >= FROZEN_MIN {
             self.topologies.values_mut().for_each(|topology| topology.skip(delay, now.instant));
+            for name in Vec::from_iter(self.topologies.keys().cloned()) {
+                self.refresh_unconfirmed(&name, now);
+            }
         }
     }
 
@@ -500,7 +478,13 @@ impl Membership {
     /// Returns the current members and topologies.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
-        Snapshot { revision: self.revision, members: self.members.clone(), topologies: self.statuses.clone() }
+        Snapshot {
+            revision: self.revision,
+            members: self.members.clone(),
+            topologies: self.statuses.clone(),
+            unconfirmed: self.overview.unconfirmed.clone(),
+            is_isolated: self.overview.isolation.is_isolated(),
+        }
     }
 
     /// Returns the numbers of attempts to connect, by their outcome.
@@ -509,17 +493,25 @@ impl Membership {
         self.connectors.values().fold(self.dials, |dials, connector| dials + connector.dials)
     }
 
-    /// Returns up to [`SOLICITED_MAX`] nodes that are connected as soon as they announce themselves. A
-    /// strategy can request this announcement, so that a lost connection does not wait for the next regular
-    /// heartbeat.
+    /// Whether the failure detector can find the death of each member that sends heartbeats. Then the
+    /// heartbeats can be rare.
     #[must_use]
-    pub fn solicited(&self) -> BTreeSet<String> {
-        self.connectors
-            .values()
-            .flat_map(Connector::solicited)
-            .take(SOLICITED_MAX)
-            .map(NodeName::to_string)
-            .collect()
+    pub fn is_monitored(&self) -> bool {
+        self.overview.unmonitored.is_empty()
+            && self.topologies.values().any(|topology| topology.spec().uses_failure_detector)
+    }
+
+    /// Whether the failure detector has to watch a member, because one of its topologies uses it.
+    #[must_use]
+    pub fn is_watched(&self, member: &Member) -> bool {
+        let mut topologies = member.topologies.iter().filter_map(|report| self.topologies.get(&report.name));
+        topologies.any(|topology| topology.spec().uses_failure_detector)
+    }
+
+    /// Whether a source reports that the local node will end, such as a pod that terminates.
+    #[must_use]
+    pub fn is_terminating(&self) -> bool {
+        self.topologies.values().any(Topology::is_local_leaving)
     }
 
     /// Returns the name of the local node.
@@ -529,17 +521,14 @@ impl Membership {
     }
 }
 
-/// Returns a function that decides whether a topology of a connector allows an attempt to connect a node. An
-/// answer to the failure detector replaces an announcement, because it proves that the node has the secret.
-fn attempt_filter(
+/// Returns a function that finds a heartbeat of a node since a time, in the topologies of a connector.
+fn heartbeat_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
-    observations: &BTreeMap<NodeName, Observed>,
     connector: ConnectorId,
     now: Now,
 ) -> impl Fn(&NodeName, Instant) -> bool {
-    move |node, due| {
-        let mut own = topologies.values().filter(|topology| topology.spec.connector == Some(connector));
-        observations.get(node).is_some_and(Observed::is_available)
-            || own.any(|topology| topology.allows_attempt(node, due, now.instant))
+    move |node, since| {
+        let mut own = topologies.values().filter(|topology| topology.spec().connector == Some(connector));
+        own.any(|topology| topology.has_heartbeat(node, since, now.instant))
     }
 }

@@ -1,12 +1,12 @@
-//! Restores the members after a restart of the daemon. They keep their state until their strategies and
-//! connectors report, so a restart alone causes no event.
+//! Restores the evidence about the members after a restart of the daemon. They keep their state until new
+//! evidence arrives, so a restart alone causes no event.
 
 use std::sync::Arc;
 
-use super::{Membership, cause::Cause};
+use super::{Membership, cause::Cause, record::Record};
 use crate::{
     connections::Recovery,
-    member::{ConnectionState, Member, MemberState, MemberTopology},
+    member::{Member, MemberTopology},
     name::TopologyName,
     node::Node,
     time::Now,
@@ -32,20 +32,7 @@ impl Membership {
             if member.is_self || self.local_name() == Some(&member.name) {
                 continue;
             }
-            for report in member.topologies.iter() {
-                let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-                let is_down = report.connection == ConnectionState::None
-                    && report.reason.is_some()
-                    && matches!(member.state, MemberState::Down | MemberState::Discovered);
-                // A silent node has a time of removal. A node that is only not ready has none.
-                let is_silent = is_down && (report.removed_at.is_some() || topology.spec.prune.never);
-                let node = if is_down && !is_silent { node(member).with_not_ready() } else { node(member) };
-                topology.restore(node, report.since, is_silent, now);
-                let connector = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id));
-                if let Some(connector) = connector {
-                    connector.restore(&member.name, report, now);
-                }
-            }
+            self.restore_evidence(member, now);
         }
         for member in &members {
             let cause = self.removal_cause(member);
@@ -59,32 +46,37 @@ impl Membership {
         self.finish(now);
     }
 
+    fn restore_evidence(&mut self, member: &Member, now: Now) {
+        for report in member.topologies.iter() {
+            let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
+            topology.restore(node(member).with_readiness(report.readiness), report.since, report.silent, now);
+            if let Some(connector) = topology.spec().connector.and_then(|id| self.connectors.get_mut(&id)) {
+                connector.restore(&member.name, report, now);
+            }
+        }
+        let saved = &member.evidence;
+        let description = saved.failure.as_deref().into_iter().fold(node(member), Node::with_failure);
+        let record = Record::restore(saved, description.with_readiness(saved.readiness), now);
+        self.records.insert(member.name.clone(), record);
+    }
+
     /// Returns why a member is removed after the restart, if it is.
     fn removal_cause(&self, member: &Member) -> Cause {
         let exists = |report: &MemberTopology| self.topologies.contains_key(&report.name);
         match member.topologies.first() {
             Some(first) if !member.topologies.iter().any(exists) => {
-                Cause::new(&first.name, "its topology is not configured any more")
+                Cause::reconfigured(&first.name, "its topology is not configured any more")
             }
             _ => Cause::default(),
         }
     }
 }
 
-/// Converts a member to a node, as if each source had reported all of its properties.
-pub(super) fn node(member: &Member) -> Node {
+/// Returns a node with the addresses, the attributes and the incarnation of a member.
+fn node(member: &Member) -> Node {
     let node = member.addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
-    let node = node.with_attributes(member.attributes.iter());
-    let node = match member.incarnation {
-        Some(incarnation) => node.with_incarnation(incarnation),
-        None => node,
-    };
-    let is_of_topology = member.topologies.iter().any(|report| report.reason == member.reason);
-    match (member.state, &member.reason) {
-        _ if member.is_self => node,
-        (MemberState::Leaving, _) => node.with_leaving(),
-        // The reason is that of a check or of the failure detector.
-        (_, Some(reason)) if !is_of_topology => node.with_failure(reason.message()),
-        _ => node,
-    }
+    member
+        .incarnation
+        .into_iter()
+        .fold(node.with_attributes(member.attributes.iter()), Node::with_incarnation)
 }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use super::Membership;
 use crate::{
-    connections::Reachability,
     discovery::Topology,
     event::{Event, EventKind},
-    name::{NodeName, TopologyName},
+    name::TopologyName,
     reason::Reason,
     status::{Health, NAMES_SHOWN_MAX, TopologyStatus},
     time::Now,
@@ -52,43 +51,35 @@ impl Membership {
             topology: Some(name.clone()),
             status: self.statuses.get(name).cloned(),
             reason,
+            is_isolated: self.overview.isolation.is_isolated(),
             at: now.wall,
         });
     }
 
     fn status(&self, topology: &Topology, old: Option<&TopologyStatus>, now: Now) -> TopologyStatus {
-        let connector = topology.spec.connector.and_then(|id| self.connectors.get(&id));
-        let reachability = |node: &NodeName| {
-            connector.map_or(Reachability::Unknown, |connector| connector.reachability(node))
-        };
-        let missing = topology
-            .unconfirmed()
-            .filter_map(|(name, node)| node.missing(&topology.spec.prune, reachability(name)));
+        let connector = topology.spec().connector.and_then(|id| self.connectors.get(&id));
+        let missing = topology.unconfirmed().filter_map(|(_, node)| node.missing(&topology.spec().prune));
         let unmanaged = connector.into_iter().flat_map(|connector| connector.unmanaged());
         let (health, reason) = self.health(topology);
         TopologyStatus {
             since: old.filter(|old| old.health == health).map_or(now.wall, |old| old.since),
             health,
             reason,
-            answered: topology.has_answered,
-            heartbeat_timeout_ms: topology.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
+            answered: topology.has_answered(),
+            heartbeat_timeout_ms: topology
+                .ttl()
+                .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
             missing: missing.take(NAMES_SHOWN_MAX).collect(),
             unmanaged: unmanaged.take(NAMES_SHOWN_MAX).cloned().collect(),
         }
     }
 
     fn health(&self, topology: &Topology) -> (Health, Option<Reason>) {
-        let (health, reason) = topology.health.clone();
-        if let Some(refusal) = &topology.refusal
-            && !matches!(health, Health::Denied | Health::Stopped)
-        {
-            // This reason is more precise than the reason that the strategy reports.
-            return (Health::Degraded, Some(refusal.clone()));
-        }
+        let (health, reason) = topology.health();
         if !matches!(health, Health::Starting | Health::Running) {
             return (health, reason);
         }
-        let connector = topology.spec.connector.and_then(|id| self.connectors.get(&id));
+        let connector = topology.spec().connector.and_then(|id| self.connectors.get(&id));
         let name = connector.map_or("", |connector| &*connector.spec.name);
         if let Some(unavailable) = connector.and_then(|connector| connector.unavailable.as_ref()) {
             let reason = unavailable.clone().context(format_args!("connector {name} is unavailable"));

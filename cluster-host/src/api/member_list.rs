@@ -38,8 +38,13 @@ impl MemberList {
     /// Creates the response of `/v1/members`.
     pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
         let (epoch, revision) = (cursor.epoch, cursor.revision);
-        let complete = snapshot.is_complete();
-        Self::between(&Members { epoch, revision, local_node, complete, members: Vec::new() }, snapshot)
+        let (complete, isolated) = (snapshot.is_complete(), snapshot.is_isolated);
+        let unconfirmed = snapshot.unconfirmed.iter().filter(|name| snapshot.members.contains_key(*name));
+        let (unconfirmed, members) = (unconfirmed.cloned().collect(), Vec::new());
+        Self::between(
+            &Members { epoch, revision, local_node, complete, isolated, unconfirmed, members },
+            snapshot,
+        )
     }
 
     /// Creates a list with one line per member.

@@ -145,8 +145,7 @@ impl Unsent {
             }
             Delivery::Resync { snapshot, reason, .. } => {
                 let reason = reason.map(|reason| reason.to_string());
-                let mut resync = Resync::new(end, Vec::new(), reason, clock::now().wall);
-                resync.complete = snapshot.is_complete();
+                let resync = Resync::new(end, Vec::new(), reason, clock::now().wall).with_status(&snapshot);
                 Self::Resync(MemberList::resync(&resync, snapshot))
             }
         }

@@ -88,9 +88,9 @@ pub(super) fn print(
 ) -> io::Result<()> {
     let kind = &message.kind;
     let padding = " ".repeat("topology_changed".len().saturating_sub(kind.chars().count()));
-    let at = match update {
-        Update::Resync(resync) => resync.at,
-        Update::Event(event) => event.at,
+    let (at, is_isolated) = match update {
+        Update::Resync(resync) => (resync.at, resync.isolated),
+        Update::Event(event) => (event.at, event.is_isolated),
     };
     write!(out, "{}  {}{padding}", humantime::format_rfc3339_millis(at), colour.word(kind))?;
     match update {
@@ -102,7 +102,8 @@ pub(super) fn print(
         }
         Update::Event(event) => print_details(out, event, colour)?,
     }
-    writeln!(out, "  cursor={}", message.id)
+    let isolated = if is_isolated { "  isolated" } else { "" };
+    writeln!(out, "{isolated}  cursor={}", message.id)
 }
 
 fn print_details(out: &mut dyn Write, event: &Event, colour: Colour) -> io::Result<()> {

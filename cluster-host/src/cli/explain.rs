@@ -18,7 +18,7 @@ use super::{
     output::{Colour, age, count, headline, missing_text, pairs, plain, until},
     print_error,
 };
-use crate::{clock, host::HostHandle};
+use crate::{clock, controller::ISOLATED_HELP, host::HostHandle};
 
 /// Limit of the names in a hint.
 const HINTS_MAX: usize = 3;
@@ -71,6 +71,8 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
         if known.member.is_none() {
             writeln!(out)?;
             print_topologies_of_unknown(out, &client, &args.node).await?;
+        } else if client.members().await?.isolated {
+            writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
         }
     }
     out.flush()?;
@@ -193,6 +195,9 @@ pub(super) fn print(
     }
     if let Some(liveness) = known.failure_detector {
         writeln!(out, "\nfailure detector\n  {liveness}")?;
+        if let Some(wait) = known.damped_until.and_then(|at| until(at, now)) {
+            writeln!(out, "    it was unreachable repeatedly; if it keeps answering, it is up in {wait}")?;
+        }
         if let Some(reason) = liveness.reason() {
             writeln!(out, "    {reason}")?;
             reason.help().map_or(Ok(()), |help| writeln!(out, "    Suggested fix: {help}"))?;

@@ -6,14 +6,15 @@ use clap::Args;
 use cluster_client::Members;
 
 use super::{ApiArgs, CommandError, Exit, filter::FilterArgs, member_table, output::Colour, show, watch};
-use crate::clock;
+use crate::{clock, controller::ISOLATED_HELP};
 
 /// List the members of the cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 States:
-  discovered  a strategy reports the node, but it was never connected
-  up          the node is connected; with connect = \"none\", a strategy reports it as ready
+  discovered  a strategy reports the node, but it was never up
+  up          the node is connected; with connect = \"none\", it answers or sends heartbeats
+              (without the failure detector, a strategy that lists it is enough)
   down        the connection is lost, its check fails, or the failure detector finds it dead
   leaving     the node announced that it leaves
 
@@ -22,7 +23,7 @@ Examples:
   cluster-host members --watch
   cluster-host members --state up --attribute role=api --json | jq -r '.members[].name'")]
 pub(super) struct MembersArgs {
-    /// Print one JSON object: {epoch, revision, self, members}; with --watch, one event per line
+    /// Print one JSON object: {epoch, revision, self, complete, isolated, members}; with --watch, one event per line
     #[arg(long)]
     json: bool,
     /// Update the list continuously, until Ctrl-C
@@ -45,6 +46,9 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     show(out, &response, args.json, |out| {
         let members: Members = response.json()?;
         member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?;
+        if members.isolated {
+            writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+        }
         for topology in &topologies {
             if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {
                 writeln!(out, "\nheartbeat time-out of {}: {timeout:?}", topology.name)?;

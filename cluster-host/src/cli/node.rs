@@ -11,7 +11,7 @@ use super::{ApiArgs, CommandError, Exit, output::plain, print_error};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The other nodes show the node as leaving, and /ready fails. Existing connections stay.
-A reload does not end draining, and a restart of the daemon does.
+Draining outlasts a reload and a crash of the daemon. It ends when the node leaves or starts again.
 
 Examples:
   cluster-host drain
@@ -27,7 +27,7 @@ pub(super) struct DrainArgs {
 /// Change the attributes of the local node, and print all of them
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The changes take precedence over [node] in the configuration. They last until the daemon restarts.
+The changes take precedence over [node] in the configuration. They last until the node leaves or starts again.
 
 Examples:
   cluster-host attributes role=primary version=1.4

@@ -129,6 +129,7 @@ fn prepare(
 async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut quit = signal(SignalKind::quit())?;
     let mut hangup = signal(SignalKind::hangup())?;
     let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections } = prepared;
     let host = builder.start()?;
@@ -156,10 +157,13 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
             }
         });
     }
-    loop {
+    let (cause, leaves) = loop {
         tokio::select! {
-            _ = terminate.recv() => break info!(cause = "SIGTERM", "stopping"),
-            _ = interrupt.recv() => break info!(cause = "SIGINT", "stopping"),
+            // When the system shuts down, SIGTERM follows SIGQUIT immediately.
+            biased;
+            _ = quit.recv() => break ("SIGQUIT", true),
+            _ = terminate.recv() => break ("SIGTERM", false),
+            _ = interrupt.recv() => break ("SIGINT", false),
             _ = hangup.recv() => {
                 let (handle, notifier) = (host.handle().clone(), Arc::clone(&notifier));
                 reloads.spawn(async move {
@@ -176,16 +180,21 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
                     host.stop_for_restart().await;
                     return Ok(());
                 }
-                _ => break info!(cause = "the local node leaves", "stopping"),
+                _ => break ("the local node leaves", false),
             },
             // Removes finished reloads from the set, which would otherwise grow.
             Some(_ended) = reloads.join_next() => {}
         }
-    }
+    };
+    info!(cause, "stopping");
     reloads.abort_all();
     notifications.abort();
     notifier.stopping().await;
-    host.stop().await;
+    if leaves {
+        host.leave().await;
+    } else {
+        host.stop().await;
+    }
     info!("stopped");
     Ok(())
 }

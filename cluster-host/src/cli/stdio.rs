@@ -125,9 +125,7 @@ fn send_events(runtime: &Handle, host: &HostHandle, mut events: Subscription<Eve
             Delivery::Resync { snapshot, reason, .. } => {
                 let members = snapshot.members.values().cloned().collect();
                 let reason = reason.map(|reason| reason.to_string());
-                let mut resync = Resync::new(end, members, reason, clock::now().wall);
-                resync.complete = snapshot.is_complete();
-                send(&resync)
+                send(&Resync::new(end, members, reason, clock::now().wall).with_status(&snapshot))
             }
         };
         if sent.is_err() {

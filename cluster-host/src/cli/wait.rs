@@ -27,7 +27,8 @@ const NAMED_MAX: usize = 10;
 /// Wait until a number of members are up
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The local node counts too. With --state, other states count instead of up.
+The local node counts too. A saved member counts when it has answered since the restart of the daemon.
+With --state, other states count instead of up.
 The command also waits for the daemon to start. If time runs out, it prints
 which members are missing and why, and the exit code is 1, or 3 if the daemon could not be reached.
 
@@ -141,7 +142,8 @@ impl Waiting<'_> {
                 Ok(current) => {
                     self.state = WaitState::Following;
                     match self.follow(&current, members).await {
-                        Ok(()) => return Ok(()),
+                        Ok(true) => return Ok(()),
+                        Ok(false) => continue,
                         Err(error) => error,
                     }
                 }
@@ -155,14 +157,30 @@ impl Waiting<'_> {
         }
     }
 
-    /// Returns when enough members are up. The event stream alone would begin later, with a complete list.
-    async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<(), ClientError> {
+    /// Returns whether enough members are up. Otherwise, it waits until that may be so. Only the list shows
+    /// which members are unconfirmed, so it has the last word.
+    async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<bool, ClientError> {
         members.replace(&current.members, self.filter);
-        let mut events = self.client.events(Some(current.cursor()));
-        while members.up() < self.wanted {
-            members.apply(&events.next().await?, self.filter);
+        for name in &current.unconfirmed {
+            if let Some(member @ Ok(())) = members.0.get_mut(name) {
+                *member = Err((
+                    "saved".to_owned(),
+                    Some("it has not answered since the daemon restarted".to_owned()),
+                ));
+            }
         }
-        Ok(())
+        if members.up() >= self.wanted {
+            return Ok(true);
+        }
+        if current.unconfirmed.is_empty() {
+            let mut events = self.client.events(Some(current.cursor()));
+            while members.up() < self.wanted {
+                members.apply(&events.next().await?, self.filter);
+            }
+        } else {
+            tokio::time::sleep(TRY_INTERVAL).await;
+        }
+        Ok(false)
     }
 }
 

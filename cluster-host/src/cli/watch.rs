@@ -30,7 +30,7 @@ use super::{
     member_table,
     output::{Colour, STATES, Table, age, count, headline},
 };
-use crate::clock;
+use crate::{clock, controller::ISOLATED_HELP};
 
 /// Limit of the inputs that wait.
 const INPUTS_MAX: usize = 256;
@@ -212,6 +212,9 @@ impl ClusterView {
             lines.push(
                 colour.bold(&headline(&format!("{why}; this is the state of {ago} ago; trying again"))),
             );
+        }
+        if self.snapshot.is_isolated {
+            lines.push(colour.bold(&format!("isolated: {ISOLATED_HELP}")));
         }
         lines.push(String::new());
         let (up, others): (Vec<_>, Vec<_>) =

@@ -90,7 +90,11 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
         let message = format!(
             "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
         );
-        warn("node.check", message, "add [failure_detector] on all nodes");
+        warn(
+            "node.check",
+            message,
+            "add [failure_detector] on all nodes, and do not turn it off in the topology",
+        );
     }
     let has_no_name =
         |topology: &TopologyConfig| topology.connect.connector().is_none_or(|it| it.name == "tcp");

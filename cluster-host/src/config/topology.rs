@@ -29,6 +29,10 @@ pub struct TopologyConfig {
         description = "Connector, by default \"erlang\" of the plugin libstrategy_epmd.so. \"none\" connects no nodes."
     )]
     pub connect: ConnectConfig,
+    /// Whether the failure detector watches the nodes, if the daemon has one. Then a listed node without a
+    /// connector is `up` only while it answers. Set `false` for machines without a daemon.
+    #[serde(default = "failure_detector_default")]
+    pub failure_detector: bool,
     /// Options for restarts, connections and isolation.
     #[serde(default)]
     pub opts: Options,
@@ -51,6 +55,10 @@ where
 {
     let topologies = BTreeMap::<Name, TopologyConfig>::deserialize(deserializer)?;
     Ok(topologies.into_iter().map(|(name, topology)| (name.0, topology)).collect())
+}
+
+const fn failure_detector_default() -> bool {
+    true
 }
 
 fn members_max_default() -> NonZeroUsize {

@@ -48,7 +48,7 @@ pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnos
 
 /// Returns the topologies whose nodes do not receive the result of `[node.check]`.
 pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<TopologyName> {
-    if config.failure_detector.is_some() || config.node.as_ref().is_none_or(|node| node.check.is_none()) {
+    if config.node.as_ref().is_none_or(|node| node.check.is_none()) {
         return Vec::new();
     }
     let announces = |topology: &TopologyConfig| {
@@ -63,7 +63,9 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
                 .any(|export| export.name == topology.strategy && export.announces_local_node),
         )
     };
-    let silent = config.topologies.iter().filter(|(_, topology)| announces(topology) == Some(false));
+    let is_watched =
+        |topology: &TopologyConfig| config.failure_detector.is_some() && topology.failure_detector;
+    let silent = config.topologies.iter().filter(|(_, it)| !is_watched(it) && announces(it) == Some(false));
     silent.map(|(name, _)| name.clone()).collect()
 }
 

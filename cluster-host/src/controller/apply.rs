@@ -61,9 +61,20 @@ impl Controller {
         self.hooks.apply(&desired.config, self.events.log(), &self.ctx.status);
         self.active.set(desired, ids);
         self.ctx.readiness.configure(&desired.config, self.ctx.local_node.is_expected());
+        self.is_announced = desired.topologies.values().any(|topology| topology.has_heartbeats);
         self.remove_due();
+        self.watch_members();
         self.publish_local_node(now);
         diff
+    }
+
+    /// Passes all members to the failure detector, because their topologies may begin or cease to use it.
+    fn watch_members(&mut self) {
+        let Some(detector) = &mut self.detector else { return };
+        for (name, member) in &self.membership.snapshot().members {
+            detector
+                .set_member(name, Some(member.as_ref()).filter(|member| self.membership.is_watched(member)));
+        }
     }
 
     /// Starts, replaces or ends the check. The last result stays until a new check has one.
@@ -73,7 +84,7 @@ impl Controller {
                 config.map(|config| Checker::start(config.clone(), self.ctx.local_node.has_passed()));
         }
         if config.is_none() {
-            self.ctx.local_node.set_check(None);
+            self.ctx.local_node.remove_check();
         }
     }
 

@@ -1,16 +1,21 @@
 //! Runs the check of the local application.
 
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    io::{self, ErrorKind},
+    time::Duration,
+};
 
-use cluster_core::Reason;
+use cluster_core::{Reason, ReasonCode};
 use cluster_sdk::{Environment, process::Command};
 use hyper::{Request, Uri, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use tokio::{
     net::TcpStream,
-    sync::watch,
+    sync::mpsc,
     task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
 use crate::config::CheckConfig;
@@ -18,6 +23,11 @@ use crate::config::CheckConfig;
 /// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a
 /// command may differ each time.
 const REASON_INTERVAL: Duration = Duration::from_secs(10);
+/// Wait before the last check. An application that receives its signal together with the daemon needs a moment
+/// to close its port.
+const LAST_CHECK_DELAY: Duration = Duration::from_millis(200);
+/// Longest time for the last check, so that a long `timeout` does not delay the stop.
+const LAST_CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// Part of a response that is read. Kubernetes has the same limit.
 const BODY_BYTES_MAX: usize = 10 * 1024;
@@ -25,50 +35,94 @@ const BODY_BYTES_MAX: usize = 10 * 1024;
 /// Whether the application passes its check, or why it does not.
 pub(super) type CheckResult = Result<(), Reason>;
 
+/// Finding of a running check.
+#[derive(Debug)]
+pub(super) enum CheckEvent {
+    /// The first result, or a change of it.
+    Result(CheckResult),
+    /// The application has ended. Only a refused connection makes that `is_certain`. The failure of a command
+    /// may have other causes.
+    Ended { is_certain: bool },
+    /// The check passes for the first time, or after the end of the application.
+    Started,
+}
+
 /// A running check. It ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Checker {
     pub(super) config: CheckConfig,
-    results: watch::Receiver<CheckResult>,
-    _task: JoinSet<()>,
+    events: mpsc::Receiver<CheckEvent>,
+    _task: JoinSet<Option<()>>,
+}
+
+/// Why one check has failed.
+struct Failure {
+    cause: String,
+    is_refused: bool,
 }
 
 impl Checker {
     /// Starts the check. Unless the application `has_passed` before, the first failure counts.
     pub(super) fn start(config: CheckConfig, has_passed: bool) -> Self {
-        let (sender, results) = watch::channel(Ok(()));
+        let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
         task.spawn(repeat(config.clone(), has_passed, sender));
-        Self { config, results, _task: task }
+        Self { config, events, _task: task }
     }
 
-    /// Waits for the first result, and then for each change. It is cancel safe.
-    pub(super) async fn next(&mut self) -> Option<CheckResult> {
-        self.results.changed().await.ok()?;
-        Some(self.results.borrow_and_update().clone())
+    /// Waits for the next event. It is cancel safe.
+    pub(super) async fn next(&mut self) -> Option<CheckEvent> {
+        self.events.recv().await
     }
 }
 
-async fn repeat(config: CheckConfig, has_passed: bool, results: watch::Sender<CheckResult>) {
+/// Checks once more, because the daemon stops. Returns whether the application passes.
+pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
+    sleep(LAST_CHECK_DELAY).await;
+    attempt(config, config.timeout.get().min(LAST_CHECK_MAX)).await.is_ok()
+}
+
+async fn repeat(config: CheckConfig, has_passed: bool, events: mpsc::Sender<CheckEvent>) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let threshold = config.failure_threshold.get();
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
+    let mut is_running = None;
     loop {
         let now = ticks.tick().await;
-        let result = match timeout(config.timeout.get(), check(&config)).await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_elapsed) => Err(format!("no answer within {}", config.timeout)),
-        };
-        let result = result.map_err(|cause| Reason::new(format!("its check fails: {cause}")));
+        let result = attempt(&config, config.timeout.get()).await;
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+        let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
+        let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
+        if (has_ended || result.is_ok()) && is_running.replace(result.is_ok()) != Some(result.is_ok()) {
+            let event =
+                if has_ended { CheckEvent::Ended { is_certain: is_refused } } else { CheckEvent::Started };
+            events.send(event).await.ok()?;
+        }
+        let result = result.map_err(|failure| {
+            ReasonCode::CheckFailed.because(format!("its check fails: {}", failure.cause))
+        });
         let is_change = reported.as_ref().is_none_or(|(last, at)| {
             last.is_ok() != result.is_ok() || (*last != result && now >= *at + REASON_INTERVAL)
         });
         if is_change && (result.is_ok() || failures >= threshold) {
-            results.send_replace(result.clone()).unwrap_or_default();
+            events.send(CheckEvent::Result(result.clone())).await.ok()?;
             reported = Some((result, now));
+        }
+    }
+}
+
+async fn attempt(config: &CheckConfig, limit: Duration) -> Result<(), Failure> {
+    match timeout(limit, check(config)).await {
+        Ok(result) => result.map_err(|error| Failure {
+            is_refused: error
+                .downcast_ref::<io::Error>()
+                .is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused),
+            cause: error.to_string(),
+        }),
+        Err(_elapsed) => {
+            Err(Failure { cause: format!("no answer within {}", config.timeout), is_refused: false })
         }
     }
 }

@@ -82,6 +82,9 @@ pub(crate) struct DesiredTopology {
     pub(crate) config: TopologyConfig,
     pub(crate) plugin: ResolvedPlugin,
     pub(crate) connector: Option<usize>,
+    /// Whether the strategy announces the local node, so that its reports are heartbeats.
+    pub(crate) has_heartbeats: bool,
+    pub(crate) uses_failure_detector: bool,
 }
 
 /// A connector. All topologies with an equal `connect` share it.
@@ -139,11 +142,21 @@ impl DesiredState {
             };
             let plugin = resolver.resolve(name, &strategy)?;
             let connector = desired.connector(&resolver, name, topology)?;
-            let part = DesiredTopology { config: topology.clone(), plugin, connector };
+            let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
+            let (config, uses_failure_detector) = (topology.clone(), topology.failure_detector);
+            let part = DesiredTopology { config, plugin, connector, has_heartbeats, uses_failure_detector };
             desired.topologies.insert(name.clone(), part);
         }
+        // The failure detector runs only for a local node.
+        let has_detector = config.failure_detector.is_some() && (config.node.is_some() || desired.attaches());
+        desired.topologies.values_mut().for_each(|topology| topology.uses_failure_detector &= has_detector);
         desired.config = config;
         Ok(desired)
+    }
+
+    /// Whether a connector attaches to the local node.
+    pub(crate) fn attaches(&self) -> bool {
+        self.connectors.iter().any(DesiredConnector::attaches)
     }
 
     /// Returns a fingerprint of each topology's source. A hash keeps the secrets of its config out of the
@@ -184,14 +197,12 @@ impl DesiredState {
             path: key_path("connect", &connector.name),
         };
         let plugin = resolver.resolve(name, &wanted)?;
-        let offers = plugin.plugin.describe().unwrap_or_default();
-        let is_it = |offer: &Export| offer.kind == ExportKind::Connector && offer.name == connector.name;
         self.connectors.push(DesiredConnector {
             name: connector.name.clone(),
             config: topology.clone(),
             topologies: vec![name.clone()],
+            offer: plugin.offer(&wanted),
             plugin,
-            offer: offers.into_iter().find(is_it),
         });
         Ok(Some(self.connectors.len().saturating_sub(1)))
     }
@@ -220,12 +231,22 @@ impl Resolver<'_> {
     }
 }
 
+impl ResolvedPlugin {
+    /// Returns how the plugin describes a strategy or connector. If that fails, so does its start.
+    fn offer(&self, wanted: &PluginRef<'_>) -> Option<Export> {
+        let offers = self.plugin.describe().ok()?;
+        offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name)
+    }
+}
+
 impl DesiredTopology {
     /// Returns the topology as the membership needs it.
     pub(crate) fn spec(&self, name: &TopologyName, connector: Option<ConnectorId>) -> TopologySpec {
         TopologySpec {
             name: name.clone(),
             connector,
+            has_heartbeats: self.has_heartbeats,
+            uses_failure_detector: self.uses_failure_detector,
             prune: self.config.prune.policy(),
             members_max: self.config.members_max.get(),
         }

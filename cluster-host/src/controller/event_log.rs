@@ -1,6 +1,6 @@
 //! Logs one line for each event, so that the log contains the history of the cluster.
 
-use cluster_core::{Event, EventKind, Health, MemberState, Reason, Snapshot};
+use cluster_core::{Event, EventKind, Health, MemberState, Reason, ReasonCode, Snapshot};
 use tracing::{debug, info, warn};
 
 /// Logs an event. Events that an operator can act on are warnings.
@@ -39,5 +39,6 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
 /// Whether the node of an event leaves, or is no longer reported. A node that fails stays a member.
 fn is_leaving(event: &Event, after: &Snapshot) -> bool {
     let member = event.node.as_ref().and_then(|node| after.members.get(node));
-    member.is_none_or(|member| member.state == MemberState::Leaving)
+    let has_left = event.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
+    has_left || member.is_none_or(|member| member.state == MemberState::Leaving)
 }

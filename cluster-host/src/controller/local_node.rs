@@ -9,12 +9,12 @@ use std::{
 };
 
 use cluster_client::NodeUpdate;
-use cluster_core::{Node, Reason, membership::ConnectorId};
+use cluster_core::{Member, MemberState, Node, Readiness, Reason, ReasonCode, membership::ConnectorId};
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
-use tracing::warn;
+use tracing::{info, warn};
 
-use super::check::CheckResult;
+use super::check::{CheckEvent, CheckResult};
 use crate::config::{ATTRIBUTES_MAX, attribute_error, description_bytes};
 
 /// Why a change of the local node was refused. Nothing has changed then.
@@ -43,6 +43,23 @@ pub(crate) struct LocalNodeTracker {
     check: CheckState,
     /// Whether the application is a process of its own that neither started the daemon nor embeds it.
     is_sidecar: bool,
+    run: Run,
+    /// Connectors that attach to the node, and have not reported it yet.
+    awaited: BTreeSet<ConnectorId>,
+}
+
+/// Course of the current start of the application. Draining and the changes of attributes belong to one start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Run {
+    /// No check or connector has shown the application yet. Its first start leads to `Running`.
+    Unseen,
+    /// Its end leads to `Ended`, and the leave message to `Left`.
+    Running,
+    /// Its next start leads to `Running`, and drops the attributes in `stale`. Other attributes were set after
+    /// the end, and so belong to the next start.
+    Ended { stale: BTreeSet<String> },
+    /// The daemon has announced that the node leaves.
+    Left,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +77,17 @@ impl LocalNodeTracker {
     /// Creates a tracker for the node of the configuration.
     pub(crate) fn new(local: LocalNode) -> Self {
         let (reports, configured, overrides) = (BTreeMap::new(), local.attributes.clone(), BTreeMap::new());
-        Self { local, reports, configured, overrides, check: CheckState::Unconfigured, is_sidecar: false }
+        let (check, run, awaited) = (CheckState::Unconfigured, Run::Unseen, BTreeSet::new());
+        Self { local, reports, configured, overrides, check, is_sidecar: false, run, awaited }
+    }
+
+    /// Continues with the draining and the attributes that the node had before the restart of the daemon.
+    pub(crate) fn restore(&mut self, saved: &Member) {
+        let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
+        self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
+        self.local.leaving = saved.evidence.readiness == Readiness::Leaving;
+        self.run = if saved.state == MemberState::Discovered { Run::Unseen } else { Run::Running };
+        self.refresh();
     }
 
     /// Marks the daemon as a sidecar.
@@ -74,10 +101,53 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    /// Sets the result of the check, or `None` if the check was removed.
-    pub(super) fn set_check(&mut self, result: Option<CheckResult>) {
-        self.check = result.map_or(CheckState::Unconfigured, CheckState::Done);
+    pub(super) fn handle_check(&mut self, event: CheckEvent) {
+        match event {
+            CheckEvent::Result(result) => self.check = CheckState::Done(result),
+            // A connector has better evidence of a new start: the incarnation.
+            _ if self.is_expected() => {}
+            CheckEvent::Ended { is_certain } => self.handle_end(is_certain),
+            CheckEvent::Started => self.handle_start(),
+        }
         self.refresh();
+    }
+
+    pub(super) fn remove_check(&mut self) {
+        self.check = CheckState::Unconfigured;
+        self.refresh();
+    }
+
+    /// Handles the end of the application. Unless that `is_certain`, the attributes stay.
+    fn handle_end(&mut self, is_certain: bool) {
+        if self.run == Run::Running {
+            self.run = Run::Ended { stale: self.overrides.keys().filter(|_| is_certain).cloned().collect() };
+        }
+    }
+
+    fn handle_start(&mut self) {
+        match &self.run {
+            Run::Left => return,
+            Run::Ended { stale } if self.local.leaving || !stale.is_empty() => {
+                info!(draining = self.local.leaving, attributes = ?stale, "the application has started again; its changes end");
+                self.overrides.retain(|key, _| !stale.contains(key));
+                self.local.leaving = false;
+            }
+            _ => {}
+        }
+        self.run = Run::Running;
+    }
+
+    /// Records that the node leaves, if the next daemon could otherwise continue this start of the node.
+    pub(super) fn leave(&mut self) {
+        let has_changes = self.local.leaving || !self.overrides.is_empty();
+        if self.is_sidecar && (has_changes || self.outlives_daemon()) {
+            self.run = Run::Left;
+        }
+    }
+
+    /// Returns the keys of the attributes that were changed at run time.
+    pub(super) fn runtime_attributes(&self) -> impl Iterator<Item = String> {
+        self.overrides.keys().cloned()
     }
 
     /// Whether the node counts as passing its check.
@@ -92,6 +162,9 @@ impl LocalNodeTracker {
         for (key, value) in update.attributes {
             if let Some(error) = attribute_error(&key, value.as_deref().unwrap_or_default()) {
                 return Err(UpdateError::Attributes(format!("attribute {key:.40?}: {error}")));
+            }
+            if let Run::Ended { stale } = &mut next.run {
+                stale.remove(&key);
             }
             next.overrides.insert(key, value);
         }
@@ -113,6 +186,7 @@ impl LocalNodeTracker {
     pub(crate) fn await_connector(&mut self, id: ConnectorId, connector: &str) {
         let reason = format!("connector {connector} has not attached to it yet");
         self.reports.insert(id, LocalReport::Down(reason.into()));
+        self.awaited.insert(id);
         self.refresh();
     }
 
@@ -124,6 +198,7 @@ impl LocalNodeTracker {
     /// Removes a connector with its report.
     pub(crate) fn remove_connector(&mut self, id: ConnectorId) {
         self.reports.remove(&id);
+        self.awaited.remove(&id);
         self.refresh();
     }
 
@@ -146,9 +221,9 @@ impl LocalNodeTracker {
         }
     }
 
-    /// Sets what the membership needs of the strategies: see the fields of [`LocalNode`] with these names.
-    pub(crate) fn set_requests(&mut self, solicited: BTreeSet<String>, monitored: bool) {
-        (self.local.solicited, self.local.monitored) = (solicited, monitored);
+    /// Sets [`LocalNode::monitored`].
+    pub(crate) fn set_monitored(&mut self, monitored: bool) {
+        self.local.monitored = monitored;
     }
 
     /// Handles the report of a connector. Reports of connectors that do not attach to the node are ignored.
@@ -157,19 +232,27 @@ impl LocalNodeTracker {
             return;
         };
         *last = report;
+        self.awaited.remove(&id);
         // If several connectors report the node, the first one decides its name and incarnation.
         let up = self.reports.values().find_map(|report| match report {
             LocalReport::Up(identity) => Some(identity.clone()),
             LocalReport::Down(_) => None,
         });
-        self.refresh();
         if let Some(LocalIdentity { name, incarnation, .. }) = up {
             self.local.name = Some(name);
             // The incarnation belongs to the node. So a restart of the daemon causes no event at other nodes.
-            if incarnation != 0 {
-                self.local.incarnation = incarnation;
+            if incarnation != 0 && std::mem::replace(&mut self.local.incarnation, incarnation) != incarnation
+            {
+                self.handle_end(true);
+                self.handle_start();
+            } else if self.run != Run::Left {
+                // Only the connector had lost the node.
+                self.run = Run::Running;
             }
+        } else {
+            self.handle_end(true);
         }
+        self.refresh();
     }
 
     /// Returns the local node as plugins know it.
@@ -184,13 +267,19 @@ impl LocalNodeTracker {
 
     /// Returns the local node for the failure detector, once its name and the result of its check are known.
     pub(super) fn description(&self) -> Option<Description> {
-        let node = self.node().filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
+        // Before the first report of a connector, the incarnation of the node is unknown.
+        let node =
+            if self.awaited.is_empty() || self.is_up() { self.node() } else { self.local.description() };
+        let node = node.filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
         let node = if self.local.present { node } else { node.with_not_ready() };
-        Some(Description { node, outlives_daemon: self.outlives_daemon() })
+        Some(Description { node, outlives_daemon: self.is_checked_sidecar() })
     }
 
     /// Returns why the node is down.
     pub(crate) fn absence(&self) -> Option<Reason> {
+        if self.run == Run::Left {
+            return Some(ReasonCode::Left.because("the node left"));
+        }
         let of_connectors = self.reports.values().find_map(|report| match report {
             LocalReport::Down(reason) => Some(reason.clone()),
             LocalReport::Up(_) => None,
@@ -202,21 +291,26 @@ impl LocalNodeTracker {
         })
     }
 
-    /// Returns the reason with which strategies are stopped when the daemon ends. They announce that the node
-    /// leaves only if it ends with the daemon.
+    /// Returns the reason with which strategies are stopped when the daemon ends. The node leaves if it ends
+    /// with the daemon, drains, or fails its check.
     pub(crate) fn stop_reason(&self) -> StopReason {
-        let stays =
-            |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.outlives_host);
-        let is_serving = self.outlives_daemon() && self.has_passed() && !self.local.leaving;
-        if self.local.present && !is_serving && !self.reports.values().any(stays) {
+        let ends_with_daemon = self.local.present && !self.outlives_daemon();
+        if ends_with_daemon || self.local.leaving || self.local.failure.is_some() {
             StopReason::Leave
         } else {
             StopReason::Restart
         }
     }
 
-    /// Whether the application runs on without the daemon. Only a check shows that the application exists.
+    /// Whether the application runs on without the daemon.
     fn outlives_daemon(&self) -> bool {
+        let stays =
+            |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.outlives_host);
+        self.is_checked_sidecar() || self.reports.values().any(stays)
+    }
+
+    /// Whether a check shows that the application is a process of its own.
+    fn is_checked_sidecar(&self) -> bool {
         self.is_sidecar && self.check != CheckState::Unconfigured
     }
 
@@ -343,6 +437,32 @@ mod tests {
         assert!(tracker.local().present);
         tracker.on_report(B, LocalReport::Down("gone too".into()));
         assert_eq!(tracker.absence(), Some("gone".into()));
+    }
+
+    /// The connector can lose a node that runs on. Only another incarnation is a new start.
+    #[test]
+    fn draining_and_attributes_end_with_a_new_incarnation() {
+        let mut tracker = tracker_with_connector();
+        let changes = NodeUpdate::attributes([("role", Some("api"))]);
+        tracker.update(changes).unwrap();
+        tracker.update(NodeUpdate::draining(true)).unwrap();
+        for (incarnation, is_kept) in [(3, true), (3, true), (2, false)] {
+            tracker.on_report(A, LocalReport::Down("connection closed".into()));
+            tracker.on_report(A, up("app@h", incarnation, true));
+            let local = tracker.local();
+            assert_eq!((local.leaving, local.attributes.contains_key("role")), (is_kept, is_kept));
+        }
+    }
+
+    #[test]
+    fn a_command_that_passes_again_ends_draining_and_keeps_the_attributes() {
+        let mut tracker = tracker();
+        tracker.handle_check(CheckEvent::Started);
+        tracker.update(NodeUpdate::attributes([("role", Some("api"))])).unwrap();
+        tracker.update(NodeUpdate::draining(true)).unwrap();
+        tracker.handle_check(CheckEvent::Ended { is_certain: false });
+        tracker.handle_check(CheckEvent::Started);
+        assert_eq!((tracker.local().leaving, tracker.local().attributes.len()), (false, 1));
     }
 
     #[test]

@@ -23,7 +23,12 @@ mod reload;
 mod restart;
 mod spec;
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Instant,
+};
 
 use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
 use cluster_core::{
@@ -32,10 +37,10 @@ use cluster_core::{
 };
 use cluster_sdk::{LocalNode, LocalReport, Operation, StopReason};
 use tokio::sync::{mpsc, oneshot};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use self::{
-    check::Checker,
+    check::{Checker, passes_last_check},
     diff::{ActiveState, RestartRequired},
     instance::{SupervisedInstance, health_for_exit},
     mailbox::{Drained, InstanceEvent},
@@ -64,6 +69,10 @@ use crate::{
     state::{EventWriter, Sources},
 };
 
+/// Explanation for a daemon that reaches no other member.
+pub(crate) const ISOLATED_HELP: &str =
+    "no other member answers, so this machine may be cut off, or is the last survivor; check its network";
+
 /// Requests to the controller. Each is answered through its channel.
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -77,6 +86,17 @@ pub(crate) enum Command {
     Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
     /// Applies a configuration.
     Apply(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
+}
+
+/// Way in which the daemon ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// The node leaves if it ends with the daemon, drains, terminates, or fails a last check.
+    Daemon,
+    /// The node leaves in any case.
+    Leave,
+    /// Nothing is announced.
+    Restart,
 }
 
 /// Task that owns the membership and runs the plugins.
@@ -96,6 +116,10 @@ pub(crate) struct Controller {
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
+    /// Whether a strategy announces the local node.
+    is_announced: bool,
+    /// Whether the daemon was isolated when the events were last published.
+    is_isolated: bool,
     /// Number of starts of all instances.
     starts: u64,
 }
@@ -106,16 +130,9 @@ impl Controller {
         membership: Membership,
         events: EventWriter,
         ctx: Context,
-        mut detector: Option<FailureDetector>,
+        detector: Option<FailureDetector>,
         random: fastrand::Rng,
     ) -> Self {
-        if let Some(detector) = &mut detector {
-            membership
-                .snapshot()
-                .members
-                .iter()
-                .for_each(|(name, member)| detector.set_member(name, Some(member)));
-        }
         let hooks = Hooks::new(events.directory());
         Self {
             membership,
@@ -129,6 +146,8 @@ impl Controller {
             checker: None,
             stopping: Vec::new(),
             published_local: LocalNode::default(),
+            is_announced: false,
+            is_isolated: false,
             starts: 0,
         }
     }
@@ -137,16 +156,47 @@ impl Controller {
     pub(crate) async fn run(
         mut self,
         mut commands: mpsc::Receiver<Command>,
-        stop: impl Future<Output = StopReason>,
+        stop: impl Future<Output = Stop> + Send,
     ) {
-        let mut stop = std::pin::pin!(stop);
+        let stop = self.run_until(&mut commands, pin!(stop)).await;
+        let reason = match stop {
+            Stop::Restart => StopReason::Restart,
+            Stop::Leave => StopReason::Leave,
+            Stop::Daemon => self.stop_reason(&mut commands).await,
+        };
+        // The detector does not run from here on. With its port closed, it does not appear to be frozen.
+        let detector = self.detector.take();
+        if reason == StopReason::Leave {
+            // Strategies that only list nodes have no leave message.
+            if let (Some(mut detector), Some(mut local)) = (detector, self.ctx.local_node.description()) {
+                local.node = local.node.with_left();
+                detector.set_local(local);
+            }
+            self.ctx.local_node.leave();
+            self.publish_local_node(clock::now());
+            self.flush_outputs();
+        } else {
+            drop(detector);
+        }
+        self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
+        self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
+        self.events.close().await;
+        self.hooks.stop().await;
+    }
+
+    /// Handles all inputs until a future is ready.
+    async fn run_until(
+        &mut self,
+        commands: &mut mpsc::Receiver<Command>,
+        mut end: Pin<&mut (dyn Future<Output = Stop> + Send)>,
+    ) -> Stop {
         let mailbox = Arc::clone(&self.ctx.mailbox);
-        let reason = loop {
+        loop {
             self.start_due();
             self.flush_outputs();
             let due = self.next_due();
             tokio::select! {
-                reason = &mut stop => break reason,
+                stop = &mut end => return stop,
                 () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = until(due) => self.on_timeout(),
@@ -155,38 +205,33 @@ impl Controller {
                         self.membership.handle_observation(&name, observation, clock::now());
                     }
                 }
-                Some(result) = async { self.checker.as_mut()?.next().await } => {
-                    self.ctx.local_node.set_check(Some(result));
+                Some(event) = async { self.checker.as_mut()?.next().await } => {
+                    self.ctx.local_node.handle_check(event);
                     self.publish_local_node(clock::now());
                 }
             }
-        };
-        let reason = match reason {
-            StopReason::Leave => self.ctx.local_node.stop_reason(),
-            StopReason::Restart => StopReason::Restart,
-        };
-        // The detector does not run from here on. With its port closed, it does not appear to be frozen.
-        if let (Some(mut detector), Some(mut local)) =
-            (self.detector.take(), self.ctx.local_node.description())
-            && reason == StopReason::Leave
-        {
-            // Strategies that only list nodes have no leave message.
-            local.node = local.node.with_leaving();
-            detector.set_local(local);
         }
-        self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
-        self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
-        self.events.close().await;
-        self.hooks.stop().await;
+    }
+
+    /// Decides whether the node leaves with the daemon. If nothing else shows that, it is checked once more.
+    async fn stop_reason(&mut self, commands: &mut mpsc::Receiver<Command>) -> StopReason {
+        let leaves = |it: &Self| {
+            it.membership.is_terminating() || it.ctx.local_node.stop_reason() == StopReason::Leave
+        };
+        let mut stop = Stop::Restart;
+        if !leaves(self)
+            && let Some(config) = self.checker.take().map(|checker| checker.config)
+        {
+            let check = async { if passes_last_check(&config).await { Stop::Restart } else { Stop::Leave } };
+            stop = self.run_until(commands, pin!(check)).await;
+        }
+        if stop == Stop::Leave || leaves(self) { StopReason::Leave } else { StopReason::Restart }
     }
 
     /// Restores the members from before the restart. Call it after the configuration was applied, and before
     /// the first instance starts.
     pub(crate) fn restore(&mut self, sources: &Sources, restored: &Sources) {
         let now = clock::now();
-        if self.detector.is_some() {
-            self.membership.restore_observations();
-        }
         self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
         for (topology, source) in restored {
             if sources.get(topology).is_some_and(|now| now != source) {
@@ -194,7 +239,7 @@ impl Controller {
             }
         }
         self.events.set_sources(sources);
-        self.events.publish_topologies(self.membership.snapshot());
+        self.events.publish_restored(self.membership.snapshot());
     }
 
     fn next_due(&self) -> Option<Instant> {
@@ -316,6 +361,7 @@ impl Controller {
     /// Updates the membership and the plugins if the local node has changed.
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
+        self.membership.set_runtime_attributes(tracker.runtime_attributes());
         let presence = tracker.absence().map_or(Ok(()), Err);
         // A node that ended is shown as down before its description changes. A node that started is shown as
         // up after that. So the description always belongs to the state that is shown.
@@ -416,10 +462,9 @@ impl Controller {
         self.publish_local_node(clock::now());
         let snapshot = self.membership.snapshot();
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
-        let has_heartbeats = snapshot.topologies.values().any(|status| status.heartbeat_timeout_ms.is_some());
         Ok(UpdatedNode {
             member: Arc::clone(member.ok_or(UpdateError::NoNode)?),
-            announced: self.detector.is_some() || has_heartbeats,
+            announced: self.detector.is_some() || self.is_announced,
         })
     }
 
@@ -435,8 +480,7 @@ impl Controller {
 
     /// Carries out the effects of the membership and publishes its events, until there are none left.
     pub(crate) fn flush_outputs(&mut self) {
-        let is_monitored = self.detector.is_some() && self.membership.is_monitored();
-        self.ctx.local_node.set_requests(self.membership.solicited(), is_monitored);
+        self.ctx.local_node.set_monitored(self.membership.is_monitored());
         if self.published_local != *self.ctx.local_node.local() {
             self.publish_local_node(clock::now());
         }
@@ -456,8 +500,14 @@ impl Controller {
         for event in &events {
             event_log::log_event(event, &snapshot);
             if let (Some(detector), Some(name)) = (&mut self.detector, &event.node) {
-                detector.set_member(name, event.member.as_deref());
+                detector
+                    .set_member(name, event.member.as_deref().filter(|it| self.membership.is_watched(it)));
             }
+        }
+        match (std::mem::replace(&mut self.is_isolated, snapshot.is_isolated), snapshot.is_isolated) {
+            (false, true) => info!(help = ISOLATED_HELP, "daemon isolated"),
+            (true, false) => info!("daemon no longer isolated"),
+            _ => {}
         }
         self.events.publish(events, snapshot);
     }

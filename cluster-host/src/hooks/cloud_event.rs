@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use axum::body::Bytes;
 use cluster_client::{EventMessage, Resync};
-use cluster_core::{Cursor, Event, NodeName, Reason, Rfc3339, Snapshot};
+use cluster_core::{Cursor, Event, NodeName, Reason, ReasonCode, Rfc3339, Snapshot};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
@@ -77,6 +77,7 @@ impl CloudEvent {
             ("CLUSTER_TOPOLOGY", topology),
             ("CLUSTER_STATE", event.member.as_ref().map(|member| member.state.as_str())),
             ("CLUSTER_REASON", event.reason.as_ref().map(Reason::message)),
+            ("CLUSTER_REASON_CODE", event.reason.as_ref().and_then(Reason::code).map(ReasonCode::as_str)),
         ];
         attributes.into_event(EventMessage::new(cursor.epoch, event), &variables)
     }
@@ -90,8 +91,7 @@ impl CloudEvent {
         time: SystemTime,
     ) -> Result<Self, serde_json::Error> {
         let members = snapshot.members.values().cloned().collect();
-        let mut data = Resync::new(cursor, members, Some(reason.to_owned()), time);
-        data.complete = snapshot.is_complete();
+        let data = Resync::new(cursor, members, Some(reason.to_owned()), time).with_status(snapshot);
         let attributes = EventAttributes { cursor, kind: RESYNC, origin, subject: None, time };
         attributes.into_event(data, &[("CLUSTER_REASON", Some(reason))])
     }

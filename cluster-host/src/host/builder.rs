@@ -8,10 +8,10 @@ use std::{
 
 use cluster_client::NodeUpdate;
 use cluster_core::{
-    Epoch, EventLog, LogOptions, Member, Membership, Snapshot, membership::MembershipOptions,
+    Epoch, EventLog, LogOptions, Member, MemberState, Membership, Reason, ReasonCode, Snapshot,
+    membership::MembershipOptions,
 };
 use cluster_plugin::PluginRegistry;
-use cluster_sdk::StopReason;
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
@@ -22,9 +22,10 @@ use crate::{
     config::Config,
     controller::{
         ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
-        STOP_MAX, StartError, incarnation_at, log_replacements,
+        STOP_MAX, StartError, Stop, incarnation_at, log_replacements,
     },
     net::Listener,
+    platform,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
     status::{Counters, HostStatus, Readiness},
 };
@@ -154,7 +155,7 @@ impl HostBuilder {
         let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();
         let saved = SavedState { state, snapshot: Snapshot { members, ..Snapshot::default() }, new_epoch };
-        let local_node = saved.local_node(&desired.config, self.incarnation, self.is_sidecar, self.update);
+        let local_node = saved.local_node(&desired, self.incarnation, self.is_sidecar, self.update);
         let ctx = Context {
             mailbox: Arc::new(Mailbox::default()),
             status: Arc::new(HostStatus::default()),
@@ -250,26 +251,38 @@ impl SavedState {
         self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
     }
 
-    /// Returns the local node at the start. An application that passed its check when the daemon ended keeps
-    /// its incarnation, so that the other nodes report no restart.
+    /// Returns the saved member of the local node, unless the node has left or its machine has restarted since.
+    fn continued_node(&self) -> Option<&Member> {
+        let last_event = self.state.as_ref().and_then(|state| state.events.last());
+        let is_of_earlier_boot =
+            last_event.is_some_and(|event| !platform::is_of_this_boot(event.at, clock::now().wall));
+        let member = self.snapshot().members.values().find(|member| member.is_self)?;
+        let has_left = member.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
+        (!has_left && !is_of_earlier_boot).then_some(member)
+    }
+
+    /// Returns the local node at the start. An application that has outlasted its sidecar keeps its
+    /// incarnation, so that the other nodes report no restart.
     fn local_node(
         &self,
-        config: &Config,
+        desired: &DesiredState,
         incarnation: Option<u64>,
         is_sidecar: bool,
         update: NodeUpdate,
     ) -> LocalNodeTracker {
-        let checked = config.node.as_ref().filter(|node| node.check.is_some());
-        let running =
-            checked.and_then(|node| self.snapshot().members.get(&node.name)).filter(|member| member.is_up());
-        let incarnation = incarnation.or_else(|| running.filter(|_| is_sidecar)?.incarnation);
+        let is_checked = desired.config.node.as_ref().is_some_and(|node| node.check.is_some());
+        let saved = self.continued_node();
+        let running = saved.filter(|member| matches!(member.state, MemberState::Up | MemberState::Leaving));
+        let outlasting = if desired.attaches() { saved } else { running.filter(|_| is_checked) };
+        let incarnation = incarnation.or_else(|| outlasting.filter(|_| is_sidecar)?.incarnation);
         let mut tracker = LocalNodeTracker::new(
-            config.local_node(incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall))),
+            desired.config.local_node(incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall))),
         );
         if is_sidecar {
             tracker.set_sidecar();
+            saved.into_iter().for_each(|saved| tracker.restore(saved));
         }
-        if checked.is_some() {
+        if is_checked {
             tracker.await_check(running.is_some());
         }
         if update != NodeUpdate::default()
@@ -301,11 +314,11 @@ impl SavedState {
 }
 
 /// Waits until the host stops or is dropped.
-async fn stopped(stopping: watch::Receiver<Option<StopReason>>) {
+async fn stopped(stopping: watch::Receiver<Option<Stop>>) {
     stop_reason(stopping).await;
 }
 
 /// Waits for the same, and returns the reason.
-async fn stop_reason(mut stopping: watch::Receiver<Option<StopReason>>) -> StopReason {
-    stopping.wait_for(Option::is_some).await.ok().and_then(|reason| *reason).unwrap_or(StopReason::Leave)
+async fn stop_reason(mut stopping: watch::Receiver<Option<Stop>>) -> Stop {
+    stopping.wait_for(Option::is_some).await.ok().and_then(|reason| *reason).unwrap_or(Stop::Daemon)
 }

@@ -25,7 +25,7 @@ use crate::{
     status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready},
 };
 
-/// Time between two checks whether each topology has answered.
+/// Time between two checks whether each topology has answered, or a member is confirmed.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last
@@ -92,10 +92,19 @@ impl HostHandle {
         &self.log
     }
 
-    /// Waits until this number of members is up, including the local node. Returns `None` if the host stops
-    /// first. The method has no time limit: use [`tokio::time::timeout`].
+    /// Waits until this number of members is up, including the local node. Saved members count when they are
+    /// [confirmed](Snapshot::unconfirmed). Returns `None` if the host stops first. The method has no time
+    /// limit: use [`tokio::time::timeout`].
     pub async fn wait_up(&self, members: usize) -> Option<Snapshot> {
-        self.wait_until(|snapshot| snapshot.up().count() >= members).await
+        loop {
+            let snapshot = self.wait_until(|snapshot| snapshot.up().count() >= members).await?;
+            if snapshot.confirmed_up().count() >= members {
+                return Some(snapshot);
+            }
+            // No event reports that a member is confirmed.
+            tokio::time::sleep(ANSWERS_INTERVAL).await;
+            self.is_alive().await.then_some(())?;
+        }
     }
 
     /// Waits until a condition holds. Returns `None` if the host stops first. The condition is checked after

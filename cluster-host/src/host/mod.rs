@@ -9,11 +9,10 @@ use std::io;
 
 use cluster_core::{Event, Snapshot, Subscription};
 use cluster_plugin::PluginRegistry;
-use cluster_sdk::StopReason;
 use tokio::{sync::watch, task::JoinHandle};
 
 pub use self::{builder::HostBuilder, handle::HostHandle};
-use crate::config::Config;
+use crate::{config::Config, controller::Stop};
 
 /// Number of events that subscribers can catch up on.
 pub const RETENTION_EVENTS_MAX: usize = 16_384;
@@ -38,7 +37,7 @@ pub const RETENTION_EVENTS_MAX: usize = 16_384;
 #[derive(Debug)]
 pub struct Host {
     handle: HostHandle,
-    stop: watch::Sender<Option<StopReason>>,
+    stop: watch::Sender<Option<Stop>>,
     controller: JoinHandle<()>,
     servers: Vec<JoinHandle<io::Result<()>>>,
 }
@@ -74,18 +73,23 @@ impl Host {
     }
 
     /// Stops the API, then the strategies, the connectors and the hooks. The strategies announce that the
-    /// node leaves, unless the node is a process of its own that runs on. Each part has two seconds to
-    /// finish.
+    /// node leaves, unless the node is a process of its own that runs on: it passes a last check, does not
+    /// drain, and does not terminate. Each part has two seconds to finish.
     pub async fn stop(self) {
-        self.stop_for(StopReason::Leave).await;
+        self.stop_for(Stop::Daemon).await;
+    }
+
+    /// Stops like [`Host::stop`], and announces in any case that the node leaves.
+    pub async fn leave(self) {
+        self.stop_for(Stop::Leave).await;
     }
 
     /// Stops like [`Host::stop`], but announces nothing, because the node may run again soon.
     pub async fn stop_for_restart(self) {
-        self.stop_for(StopReason::Restart).await;
+        self.stop_for(Stop::Restart).await;
     }
 
-    async fn stop_for(self, reason: StopReason) {
+    async fn stop_for(self, reason: Stop) {
         let Self { stop, controller, servers, handle: _ } = self;
         let _stopped_already = stop.send(Some(reason));
         for server in servers {

@@ -70,6 +70,8 @@ fn event(revision: u64) -> Event {
             since: at(revision),
             reason: reason.clone(),
             removed_at: None,
+            readiness: cluster_core::Readiness::Ready,
+            silent: false,
         };
         let revision_text = revision.to_string();
         let attributes: Attributes = [("zone", "eu"), ("at", revision_text.as_str())].into_iter().collect();
@@ -83,6 +85,7 @@ fn event(revision: u64) -> Event {
             topologies: vec![report].into(),
             since: at(revision),
             reason: reason.clone(),
+            evidence: cluster_core::SavedEvidence::default(),
         })
     });
     if revision.is_multiple_of(11) {
@@ -97,10 +100,21 @@ fn event(revision: u64) -> Event {
             status: None,
             reason,
             at: at(revision),
+            is_isolated: false,
         };
     }
     let kind = if is_gone { EventKind::NodeLeft } else { EventKind::NodeUpdated };
-    Event { revision, kind, node: Some(node), member, topology: None, status: None, reason, at: at(revision) }
+    Event {
+        revision,
+        kind,
+        node: Some(node),
+        member,
+        topology: None,
+        status: None,
+        reason,
+        at: at(revision),
+        is_isolated: false,
+    }
 }
 
 /// Returns the members after a revision.

@@ -96,10 +96,14 @@ impl EventWriter {
         StateHealthHandle(self.disk.as_ref().map(|disk| Arc::clone(&disk.shared)))
     }
 
-    /// Publishes events and the snapshot after them. Without events, only the topologies of the snapshot
-    /// count.
+    /// Publishes events and the snapshot after them. Without events, the members of the snapshot must be
+    /// unchanged.
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
-        if events.is_empty() && self.latest.topologies == snapshot.topologies {
+        let Snapshot { topologies, unconfirmed, is_isolated, .. } = &self.latest;
+        if events.is_empty()
+            && (topologies, unconfirmed, is_isolated)
+                == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.is_isolated)
+        {
             return;
         }
         self.latest = snapshot.clone();
@@ -109,9 +113,10 @@ impl EventWriter {
         }
     }
 
-    /// Publishes the current topologies with the members that were restored: no event contains topologies.
-    pub(crate) fn publish_topologies(&mut self, current: Snapshot) {
-        self.publish(Vec::new(), Snapshot { topologies: current.topologies, ..self.latest.clone() });
+    /// Publishes the members that were restored with the parts of the current snapshot that no event contains.
+    pub(crate) fn publish_restored(&mut self, current: Snapshot) {
+        let Snapshot { revision, members, .. } = self.latest.clone();
+        self.publish(Vec::new(), Snapshot { revision, members, ..current });
     }
 
     /// Sets the fingerprint of each topology's source.

@@ -84,11 +84,13 @@ impl Readiness {
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // After a restart of the host or of a connector, the state of a connection can be unknown. A member
-        // with such a connection does not make the host ready. A host that was ready before stays ready.
-        let counts =
-            |member: &Member| member.state == MemberState::Up && (state.reached || is_certain(member));
-        let members_up = inputs.snapshot.members.values().filter(|member| counts(member)).count();
+        // After a restart of the host or of a connector, the state of a member can be unconfirmed. Such a
+        // member does not make the host ready. A host that was ready before stays ready.
+        let members_up = if state.reached {
+            inputs.snapshot.up().count()
+        } else {
+            inputs.snapshot.confirmed_up().filter(|member| is_certain(member)).count()
+        };
         let mut reasons = Vec::new();
         reasons.extend(inputs.node_problem().filter(|_| state.has_node).map(str::to_owned));
         if !(state.reached && state.config.once) {

@@ -15,13 +15,11 @@
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     time::{Duration, Instant},
 };
 
 use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
-
-use super::solicitation::{Solicitations, node_of};
 
 /// Time for which the mark of a node that left is kept. A crashed node stays a member for the same time.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
@@ -41,7 +39,8 @@ const INTERVALS_MAX: u32 = 2;
 
 /// Next operation of the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum StoreOperation {
+#[doc(hidden)]
+pub enum StoreOperation {
     Connect,
     List,
     Announce(Node, Duration),
@@ -49,7 +48,8 @@ pub(super) enum StoreOperation {
 }
 
 #[derive(Debug)]
-pub(super) struct Protocol {
+#[doc(hidden)]
+pub struct Protocol {
     interval: Duration,
     connection: Connection,
     /// Failures since everything worked.
@@ -65,7 +65,6 @@ pub(super) struct Protocol {
     rival: Option<u64>,
     /// Nodes of recent lists, each with the time of the last list that contained it.
     peers: BTreeMap<NodeName, (Node, Instant)>,
-    solicitations: Solicitations,
     /// Time to live of the last report.
     reported_ttl: Option<Duration>,
     reports: VecDeque<Report>,
@@ -102,8 +101,9 @@ enum Health {
     Recovering { until: Instant },
 }
 
+#[doc(hidden)]
 impl Protocol {
-    pub(super) fn new(interval: Duration, now: Instant) -> Self {
+    pub fn new(interval: Duration, now: Instant) -> Self {
         Self {
             interval: interval.max(Duration::from_millis(1)),
             connection: Connection::Closed { retry_at: now },
@@ -114,7 +114,6 @@ impl Protocol {
             former: None,
             rival: None,
             peers: BTreeMap::new(),
-            solicitations: Solicitations::default(),
             reported_ttl: None,
             reports: VecDeque::new(),
             burst: Burst { since: now, lists: 0, is_changed: false },
@@ -140,12 +139,7 @@ impl Protocol {
     // Inputs
 
     /// Handles the local node: `None` while it is not part of the cluster.
-    pub(super) fn handle_local(&mut self, local: Option<Node>, now: Instant) {
-        let local = local.map(|local| {
-            // The names in the attribute change only together with its counter.
-            let entry = self.local.take().filter(|entry| node_of(entry) == local);
-            entry.unwrap_or_else(|| self.solicitations.entry(&local))
-        });
+    pub fn handle_local(&mut self, local: Option<Node>, now: Instant) {
         if let Some(local) = &local {
             let is_other = |node: &mut Node| node.name() != local.name();
             let former = self.announced.take_if(is_other).or_else(|| self.former.take());
@@ -159,23 +153,7 @@ impl Protocol {
         self.local = local;
     }
 
-    /// Handles [`LocalNode::solicited`](crate::LocalNode::solicited).
-    pub(super) fn handle_solicited(&mut self, solicited: BTreeSet<String>, now: Instant) {
-        if self.solicitations.handle_solicited(solicited) {
-            self.handle_change(now);
-        }
-        self.update_entry(now);
-    }
-
-    /// Announces the local node immediately if it has to request a heartbeat, or to answer such a request.
-    fn update_entry(&mut self, now: Instant) {
-        if self.solicitations.take_change() {
-            let local = self.local.take();
-            self.handle_local(local.as_ref().map(node_of), now);
-        }
-    }
-
-    pub(super) fn handle_connected(&mut self, now: Instant) {
+    pub fn handle_connected(&mut self, now: Instant) {
         self.connection = Connection::Open { list_at: now, announce_at: now, listed_at: None };
     }
 
@@ -183,7 +161,7 @@ impl Protocol {
     ///
     /// Returns whether the store has an outage. A single failure is none, unless it is a time-out: servers
     /// and proxies close idle connections.
-    pub(super) fn handle_failure(&mut self, is_timeout: bool, now: Instant, random: f64) -> bool {
+    pub fn handle_failure(&mut self, is_timeout: bool, now: Instant, random: f64) -> bool {
         let is_outage = is_timeout || !self.works();
         self.failures = self.failures.saturating_add(1);
         let first = Backoff::default().first.min(self.interval);
@@ -195,7 +173,7 @@ impl Protocol {
         is_outage
     }
 
-    pub(super) fn handle_announced(&mut self, node: Node, now: Instant, random: f64) {
+    pub fn handle_announced(&mut self, node: Node, now: Instant, random: f64) {
         self.failures = 0;
         let next = now + self.vary(random);
         if let Connection::Open { announce_at, .. } = &mut self.connection {
@@ -204,7 +182,7 @@ impl Protocol {
         self.announced = Some(node);
     }
 
-    pub(super) fn handle_withdrawn(&mut self) {
+    pub fn handle_withdrawn(&mut self) {
         self.former = None;
     }
 
@@ -221,7 +199,7 @@ impl Protocol {
         }
     }
 
-    pub(super) fn handle_list(&mut self, nodes: Vec<Node>, now: Instant, random: f64) {
+    pub fn handle_list(&mut self, nodes: Vec<Node>, now: Instant, random: f64) {
         let next = now + self.vary(random);
         if let Connection::Open { list_at, listed_at, .. } = &mut self.connection {
             (*list_at, *listed_at) = (next, Some(now));
@@ -246,7 +224,6 @@ impl Protocol {
         let is_rival = |node: &&Node| self.local.as_ref().is_some_and(|local| has_priority(node, local));
         self.rival = nodes.iter().find(is_rival).and_then(Node::incarnation);
         let (upserts, removals) = self.compare(nodes, now);
-        self.update_entry(now);
         let ttl = self.ttl(now);
         // Changes without nodes do not change the time to live.
         if is_first || (upserts.is_empty() && ttl != self.reported_ttl) {
@@ -272,16 +249,10 @@ impl Protocol {
                 continue;
             }
             let is_changed = known.is_none_or(|(known, _)| *known != node);
-            if is_changed {
-                self.solicitations.handle_change(&node, self.local.as_ref());
-            }
-            // Without an own entry there is no request. Nodes of libcluster have no incarnation, and do not
-            // answer.
-            let can_answer = self.local.is_some() && node.incarnation().is_some();
             if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
-            } else if !(can_answer && self.solicitations.is_unanswered(node.name().as_str())) {
-                living.push(node_of(&node));
+            } else {
+                living.push(node.clone().with_lease(self.entry_ttl()));
             }
             self.peers.insert(node.name().clone(), (node, now));
         }
@@ -312,7 +283,7 @@ impl Protocol {
 
     // Outputs
 
-    pub(super) fn poll_operation(&self, now: Instant) -> Option<StoreOperation> {
+    pub fn poll_operation(&self, now: Instant) -> Option<StoreOperation> {
         match self.connection {
             Connection::Closed { retry_at } => (retry_at <= now).then_some(StoreOperation::Connect),
             Connection::Open { list_at, .. } if list_at <= now => Some(StoreOperation::List),
@@ -327,8 +298,8 @@ impl Protocol {
     }
 
     /// Returns the next operation of a node that leaves. It connects again only if the store has no outage.
-    pub(super) fn leave(&self) -> Option<StoreOperation> {
-        let local = self.local.clone()?;
+    pub fn leave(&self) -> Option<StoreOperation> {
+        let local = self.local.clone().or_else(|| self.announced.clone())?;
         match (self.connection, self.health) {
             (Connection::Open { .. }, _) => Some(StoreOperation::Withdraw(local, LEFT_TTL)),
             (_, Health::Starting | Health::Outage) => None,
@@ -336,7 +307,7 @@ impl Protocol {
         }
     }
 
-    pub(super) fn poll_report(&mut self, now: Instant) -> Option<Report> {
+    pub fn poll_report(&mut self, now: Instant) -> Option<Report> {
         if self.report_at().is_some_and(|at| at <= now) {
             self.begin_outage();
         }
@@ -350,7 +321,7 @@ impl Protocol {
     }
 
     /// Returns when an operation or a report is due.
-    pub(super) fn poll_timeout(&self) -> Instant {
+    pub fn poll_timeout(&self) -> Instant {
         let step_at = match self.connection {
             Connection::Closed { retry_at } => retry_at,
             Connection::Open { list_at, announce_at, .. } if self.local.is_some() => list_at.min(announce_at),

@@ -185,7 +185,6 @@ impl Session {
             .map(|node| node.with_incarnation(local.incarnation));
         self.cluster = local.cluster;
         self.protocol.handle_local(node, now());
-        self.protocol.handle_solicited(local.solicited, now());
     }
 
     fn handle_failure(&mut self, err: &anyhow::Error) {

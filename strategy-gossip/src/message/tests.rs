@@ -99,7 +99,6 @@ fn contents() -> impl Strategy<Value = Content<'static>> {
                 port: NonZeroU16::new(port),
             })
         }),
-        names().prop_map(|(to, _)| Content::Solicit(to)),
         names().prop_map(|(to, after)| Content::Request(Request { to, after })),
         page.prop_map(|((to, after), listed, rest)| {
             let nodes = listed.keys().map(|name| Node::try_new(name).unwrap()).collect();

@@ -34,7 +34,7 @@ const CHANGE_INTERVAL: Duration = Duration::from_millis(5);
 /// because they may arrive late. If they still arrive after this time, the node runs with the earlier
 /// incarnation: the leave message was forged, a clock was corrected, or one of two daemons with the same name
 /// has ended.
-const EARLIER_IGNORED_FOR: Duration = Duration::from_secs(10);
+pub(super) const EARLIER_IGNORED_FOR: Duration = Duration::from_secs(10);
 /// Minimum time between two searches for silent nodes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of members above which heartbeats become less frequent, so that each node receives the same number

@@ -7,6 +7,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::peers::EARLIER_IGNORED_FOR;
+
 /// Minimum time between two requested heartbeats.
 const REQUESTED_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,17 +26,26 @@ pub(super) struct Schedule {
     requested_from: Instant,
     /// Number of regular heartbeats so far.
     regular_count: u32,
+    /// Time until which other nodes may ignore this start, because another one had a later incarnation. It is
+    /// `None` after the first heartbeat that follows this time.
+    ignored_until: Option<Instant>,
 }
 
 impl Schedule {
     /// Creates a schedule whose first heartbeat is due now.
     pub(super) fn new(now: Instant) -> Self {
-        Self { regular_at: now, requested_at: None, requested_from: now, regular_count: 0 }
+        let ignored_until = Some(now + EARLIER_IGNORED_FOR);
+        Self { regular_at: now, requested_at: None, requested_from: now, regular_count: 0, ignored_until }
     }
 
     /// Whether the first heartbeats of the node have been sent.
     pub(super) fn is_settled(&self) -> bool {
-        self.regular_count >= INITIAL_HEARTBEATS
+        self.regular_count >= INITIAL_HEARTBEATS && self.ignored_until.is_none()
+    }
+
+    /// Keeps the heartbeats frequent, because another start with the same name runs.
+    pub(super) fn unsettle(&mut self, now: Instant) {
+        self.ignored_until = Some(now + EARLIER_IGNORED_FOR);
     }
 
     /// Requests a heartbeat at a time.
@@ -71,6 +82,7 @@ impl Schedule {
             self.requested_from = now + REQUESTED_INTERVAL;
         }
         self.requested_at = None;
+        self.ignored_until.take_if(|until| *until < now);
         true
     }
 }

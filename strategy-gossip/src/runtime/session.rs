@@ -314,10 +314,6 @@ impl Session {
 
     /// Sends the leave message of the local node.
     pub(super) async fn send_leave(&mut self) {
-        // The node may have just stopped being part of the cluster.
-        if !self.ctx.local().present {
-            return;
-        }
         self.transport.set_learned(self.protocol.destinations(now().instant));
         for copy in 0..LEAVE_COPIES {
             if copy > 0 {

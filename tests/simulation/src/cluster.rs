@@ -2,24 +2,26 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    Event, EventKind, MemberState, Node, NodeName, Now, Snapshot,
+    Event, EventKind, MemberState, NodeName, Now, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
-
-use cluster_detector::{NodeId, PortState};
+use cluster_detector::PortState;
+use cluster_sdk::LocalNode;
 
 use crate::{
     clock::Clock,
     daemon::{DETECTOR_PORT, Daemon, Loss, Probe},
+    host::{Application, Datagram, Host, Input},
     options::Options,
+    oracle,
     source::{POLL_INTERVAL, Source},
+    store::{Access, Store},
 };
 
 /// Longest time until a lost connection is noticed.
@@ -38,6 +40,10 @@ pub struct Cluster {
     pub duplication: f64,
     /// Behaviour of the source that daemons poll.
     pub source: Source,
+    /// Whether the network passes no datagrams of gossip, as if multicast had stopped.
+    pub drops_gossip: bool,
+    /// Hosts that cannot reach the store of the registry.
+    pub without_store: BTreeSet<usize>,
     /// Longest delay of a datagram.
     pub delay_max: Duration,
     /// Nodes that were reported as down or removed.
@@ -49,29 +55,9 @@ pub struct Cluster {
     planned_count: u64,
     starts: u64,
     hosts: Vec<Host>,
+    store: Store,
     /// Senders and receivers between which all packets are lost.
     blocked: BTreeSet<(usize, usize)>,
-}
-
-/// A machine, whose daemon may run.
-#[derive(Debug)]
-struct Host {
-    name: NodeName,
-    address: Ipv4Addr,
-    clock: Clock,
-    daemon: Option<Daemon>,
-    /// Number of the daemon's start. Inputs for an earlier start are dropped.
-    start: u64,
-    /// Since when the daemon is frozen, with the inputs that wait for it.
-    frozen: Option<(Duration, Vec<Input>)>,
-    sent: u64,
-    received: u64,
-}
-
-#[derive(Debug, Clone)]
-struct Datagram {
-    from: Ipv4Addr,
-    content: Arc<[u8]>,
 }
 
 /// Future input of a daemon.
@@ -80,30 +66,6 @@ struct Planned {
     host: usize,
     start: u64,
     input: Input,
-}
-
-#[derive(Debug)]
-enum Input {
-    Datagram(Datagram),
-    /// A datagram of the failure detector, and the result of one of its connections.
-    Probe(Datagram),
-    Port(NodeId, PortState),
-    Timeout,
-    Connected {
-        operation: OperationId,
-        other: usize,
-    },
-    ConnectionChanged {
-        other: usize,
-    },
-    Poll,
-    Answer(Option<Vec<Node>>),
-}
-
-impl Host {
-    fn node(&self) -> Node {
-        Node::new(self.name.clone()).address(&self.address.to_string())
-    }
 }
 
 impl Cluster {
@@ -119,6 +81,8 @@ impl Cluster {
             loss: 0.0,
             duplication: 0.0,
             source: Source::Correct,
+            drops_gossip: false,
+            without_store: BTreeSet::new(),
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
             options,
@@ -128,6 +92,7 @@ impl Cluster {
             planned_count: 0,
             starts: 0,
             hosts: Vec::new(),
+            store: Store::default(),
             blocked: BTreeSet::new(),
         };
         for host in 0..hosts {
@@ -143,46 +108,85 @@ impl Cluster {
     /// If the name is not valid.
     pub fn add(&mut self, name: &str) -> usize {
         let number = u32::try_from(self.hosts.len()).unwrap_or(u32::MAX);
-        self.hosts.push(Host {
-            name: NodeName::try_new(name).unwrap_or_else(|err| panic!("{err}")),
-            address: Ipv4Addr::from(0x0a00_0001 + number),
-            clock: Clock::new(self.origin, &mut self.random),
-            daemon: None,
-            start: 0,
-            frozen: None,
-            sent: 0,
-            received: 0,
-        });
+        let name = NodeName::try_new(name).unwrap_or_else(|err| panic!("{err}"));
+        let clock = Clock::new(self.origin, &mut self.random);
+        self.hosts.push(Host::new(name, Ipv4Addr::from(0x0a00_0001 + number), clock));
         self.hosts.len() - 1
     }
 
-    /// Starts a daemon without saved state.
+    /// Starts a node, and its daemon without saved state.
     pub fn start(&mut self, host: usize) {
-        self.start_from(host, Snapshot::default());
+        self.hosts[host].saved = Snapshot::default();
+        self.boot(host);
     }
 
-    /// Kills a daemon, and starts it again with its members.
-    pub fn restart_with_state(&mut self, host: usize) {
-        let saved = self.members(host);
-        self.crash(host);
-        self.start_from(host, saved);
-    }
-
-    fn start_from(&mut self, host: usize, saved: Snapshot) {
-        self.starts += 1;
-        let (start, seed) = (self.starts, self.random.u64(..));
+    /// Starts a node, and its daemon with the state that the last one has saved.
+    pub fn boot(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        machine.start = start;
-        machine.frozen = None;
+        let incarnation = cluster_sdk::datagram::timestamp(machine.clock.at(self.now).wall);
+        machine.application = Application { incarnation, ..Application::default() };
+        self.start_daemon(host);
+    }
+
+    /// Kills a daemon, and starts it again with its saved state. Its node runs on.
+    pub fn restart_daemon(&mut self, host: usize) {
+        self.crash(host);
+        self.start_daemon(host);
+    }
+
+    /// Starts a node again on another machine, while its earlier start runs on. Returns the number that the
+    /// earlier start has from now on.
+    pub fn start_successor(&mut self, host: usize) -> usize {
+        let earlier = self.add(self.hosts[host].name.clone().as_str());
+        self.hosts.swap(host, earlier);
+        self.hosts[earlier].is_replaced = true;
+        self.planned.values_mut().filter(|it| it.host == host).for_each(|it| it.host = earlier);
+        self.start(host);
+        earlier
+    }
+
+    /// Sets whether an application fails its check.
+    pub fn set_failing(&mut self, host: usize, is_failing: bool) {
+        self.hosts[host].application.is_failing = is_failing;
+        self.plan(Duration::ZERO, host, Input::Timeout);
+    }
+
+    /// Begins or cancels the draining of a node.
+    pub fn set_draining(&mut self, host: usize, is_draining: bool) {
+        self.hosts[host].application.is_draining = is_draining;
+        self.plan(Duration::ZERO, host, Input::Timeout);
+    }
+
+    /// Returns a node as its daemon and its check find it.
+    fn local_node(&self, host: usize) -> LocalNode {
+        let Host { name, address, application, daemon, .. } = &self.hosts[host];
+        let is_alone = daemon.as_ref().is_none_or(|daemon| daemon.connections.is_empty());
+        let is_failing = application.is_failing || (self.options.needs_peers && is_alone);
+        LocalNode {
+            cluster: "shop".to_owned(),
+            name: Some(name.clone()),
+            incarnation: application.incarnation,
+            addresses: vec![address.to_string()],
+            leaving: application.is_draining,
+            failure: is_failing.then(|| "its check fails".to_owned()),
+            ..LocalNode::default()
+        }
+    }
+
+    fn start_daemon(&mut self, host: usize) {
+        self.starts += 1;
+        let (local, seed) = (self.local_node(host), self.random.u64(..));
+        let machine = &mut self.hosts[host];
+        (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
         let now = machine.clock.at(self.now);
-        machine.daemon = Some(Daemon::new(&self.options, &machine.node(), saved, seed, now));
+        machine.daemon = Some(Daemon::new(&self.options, local, machine.saved.clone(), seed, now));
         if self.options.polls {
             self.plan(Duration::ZERO, host, Input::Poll);
         }
         self.follow(host);
     }
 
-    /// Replaces the gossip strategy of a daemon, as a reload does.
+    /// Replaces the strategies of a daemon that announce its node, as a reload does.
     pub fn reload(&mut self, host: usize) {
         let now = self.hosts[host].clock.at(self.now);
         if let Some(daemon) = &mut self.hosts[host].daemon {
@@ -193,14 +197,34 @@ impl Cluster {
 
     /// Ends a daemon without a leave message.
     pub fn crash(&mut self, host: usize) {
-        self.hosts[host].daemon = None;
+        let machine = &mut self.hosts[host];
+        if let Some(daemon) = machine.daemon.take() {
+            machine.saved = daemon.membership.snapshot();
+        }
         for other in 0..self.hosts.len() {
             self.disconnect(other, host, CONNECTION_LOSS);
         }
     }
 
+    /// Ends a machine, which then answers no packet.
+    pub fn cut_power(&mut self, host: usize) {
+        self.crash(host);
+        self.hosts[host].has_power = false;
+    }
+
     /// Ends a daemon with leave messages.
     pub fn stop(&mut self, host: usize) {
+        let access = self.access(host);
+        let machine = &mut self.hosts[host];
+        let Some(daemon) = &mut machine.daemon else { return };
+        if let Some(registry) = &mut daemon.registry
+            && let Some(withdrawal) = registry.leave()
+        {
+            self.store.perform(registry, withdrawal, access);
+        }
+        for probe in daemon.leave(machine.clock.at(self.now)) {
+            self.send_probe(host, probe);
+        }
         for _copy in 0..3 {
             self.send_leave(host);
         }
@@ -211,7 +235,7 @@ impl Cluster {
     pub fn send_leave(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
         let now = machine.clock.at(self.now);
-        let leave = machine.daemon.as_mut().and_then(|daemon| daemon.protocol.leave_message(now));
+        let leave = machine.daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut()?.leave_message(now));
         if let Some(leave) = leave {
             self.broadcast(host, &leave.into());
         }
@@ -256,11 +280,7 @@ impl Cluster {
             self.disconnect(other, host, CONNECTION_LOSS);
             self.disconnect(host, other, CONNECTION_LOSS);
         }
-        let now = self.hosts[host].clock.at(self.now);
-        if let Some(daemon) = &mut self.hosts[host].daemon {
-            daemon.move_to(address.to_string(), now);
-            self.follow(host);
-        }
+        self.follow(host);
     }
 
     /// Replaces the secrets of a running daemon.
@@ -268,8 +288,8 @@ impl Cluster {
         let secrets = secrets.iter().map(ToString::to_string).collect();
         let protection = Options { secrets, ..self.options.clone() }.protection();
         let now = self.hosts[host].clock.at(self.now);
-        if let Some(daemon) = &mut self.hosts[host].daemon {
-            daemon.protocol.set_protection(protection, now.instant);
+        if let Some(gossip) = self.hosts[host].daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut()) {
+            gossip.set_protection(protection, now.instant);
             self.follow(host);
         }
     }
@@ -300,6 +320,8 @@ impl Cluster {
     /// Ends all interruptions.
     pub fn heal(&mut self) {
         self.blocked.clear();
+        self.without_store.clear();
+        self.drops_gossip = false;
     }
 
     /// Sends a datagram of any origin to all hosts.
@@ -308,12 +330,12 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|host| self.deliver(host, &datagram));
     }
 
-    /// Sends a packet of the failure detector. Machines run even if their daemons do not.
+    /// Sends a packet of the failure detector. A machine with power answers even if its daemon has ended.
     fn send_probe(&mut self, host: usize, probe: Probe) {
         let (Probe::Datagram(to, _) | Probe::Connect(to, _)) = probe;
         let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
         let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
-        if to.port() != DETECTOR_PORT || self.random.f64() < self.loss {
+        if to.port() != DETECTOR_PORT || !self.hosts[other].has_power || self.random.f64() < self.loss {
             return;
         }
         let (from, delay) = (self.hosts[host].address, self.delay());
@@ -336,13 +358,13 @@ impl Cluster {
         let datagram = Datagram { from: self.hosts[host].address, content: Arc::clone(content) };
         let machine = &mut self.hosts[host];
         let now = machine.clock.at(self.now).instant;
-        let learned =
-            machine.daemon.as_mut().map(|daemon| daemon.protocol.destinations(now)).unwrap_or_default();
+        let gossip = machine.daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut());
+        let learned = gossip.map(|gossip| gossip.destinations(now)).unwrap_or_default();
         for other in 0..self.hosts.len() {
             let is_destination = self.options.config.unicast.is_empty()
                 || other == 0
                 || learned.iter().any(|to| *to.ip() == self.hosts[other].address);
-            if is_destination && !self.blocked.contains(&(host, other)) {
+            if is_destination && !self.drops_gossip && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
                 if self.random.f64() < self.duplication {
                     self.deliver(other, &datagram);
@@ -405,7 +427,7 @@ impl Cluster {
     pub fn run_until(&mut self, limit: Duration, is_over: impl Fn(&Self) -> bool) -> Duration {
         let began = self.now;
         while !is_over(self) {
-            assert!(self.now - began < limit, "not within {limit:?}:{}", self.describe());
+            assert!(self.now - began < limit, "not within {limit:?}:\n{}", self.describe());
             self.run_for(limit / 200);
         }
         self.now - began
@@ -431,7 +453,9 @@ impl Cluster {
         match input {
             Input::Datagram(datagram) => {
                 machine.received += 1;
-                daemon.protocol.handle_datagram(now, datagram.from, &datagram.content);
+                if let Some(gossip) = &mut daemon.gossip {
+                    gossip.handle_datagram(now, datagram.from, &datagram.content);
+                }
             }
             Input::Probe(Datagram { from, content }) => {
                 machine.received += 1;
@@ -459,8 +483,7 @@ impl Cluster {
                 self.report_connection(host, other, is_connected);
             }
             Input::Poll => {
-                let running = self.hosts.iter().filter(|host| host.daemon.is_some()).map(Host::node);
-                let answer = self.source.answer(running, &mut self.random);
+                let answer = self.source.answer(&self.hosts, &mut self.random);
                 self.plan(self.source.delay(), host, Input::Answer(answer));
             }
             Input::Answer(answer) => {
@@ -473,9 +496,16 @@ impl Cluster {
 
     /// Does what follows from an input.
     fn follow(&mut self, host: usize) {
+        let (local, access) = (self.local_node(host), self.access(host));
         let machine = &mut self.hosts[host];
         let Some(daemon) = &mut machine.daemon else { return };
         let now = machine.clock.at(self.now);
+        daemon.set_local(local, now);
+        while let Some(registry) = &mut daemon.registry
+            && let Some(operation) = registry.poll_operation(now.instant)
+        {
+            self.store.perform(registry, operation, access);
+        }
         let probes = daemon.follow_detector(now);
         let (datagrams, effects, events) = daemon.follow(now);
         let has_work = !effects.is_empty() || !events.is_empty();
@@ -498,6 +528,12 @@ impl Cluster {
             daemon.due = Some(due);
             self.plan(due.saturating_sub(self.now), host, Input::Timeout);
         }
+    }
+
+    fn access(&mut self, host: usize) -> Access {
+        let (is_reachable, now) =
+            (!self.without_store.contains(&host), self.hosts[host].clock.at(self.now).instant);
+        Access { is_reachable, true_time: self.now, now, random: self.random.f64() }
     }
 
     fn note(&mut self, host: usize, event: Event) {
@@ -600,49 +636,15 @@ impl Cluster {
         Some(self.members(at).members.get(&self.hosts[host].name)?.state)
     }
 
-    /// Whether all running daemons know exactly the running nodes as up, as they are now.
+    /// Whether the members of all daemons agree with the simulated truth.
     #[must_use]
     pub fn agrees(&self) -> bool {
-        let running = || self.hosts.iter().filter_map(|host| Some((host, host.daemon.as_ref()?)));
-        running().all(|(_, daemon)| {
-            let members = daemon.membership.snapshot();
-            members.up().count() == running().count()
-                && running().all(|(host, other)| {
-                    members.members.get(&host.name).is_some_and(|member| {
-                        member.state == MemberState::Up
-                            && member.incarnation == Some(other.incarnation())
-                            && member.addresses.first() == Some(&host.address.to_string())
-                    })
-                })
-        })
+        oracle::errors(&self.hosts, self.options.connects).next().is_none()
     }
 
-    /// Lists which members of each daemon are not as they should be.
+    /// Lists the first members that differ from the simulated truth.
     #[must_use]
     pub fn describe(&self) -> String {
-        let is_running =
-            |node: &NodeName| self.hosts.iter().any(|host| host.daemon.is_some() && host.name == *node);
-        let mut text = String::new();
-        for host in &self.hosts {
-            let Some(daemon) = &host.daemon else { continue };
-            let members = daemon.membership.snapshot().members;
-            let mut wrong = String::new();
-            for (node, member) in
-                members.iter().filter(|(node, member)| is_running(node) != (member.state == MemberState::Up))
-            {
-                // Writing to a string cannot fail.
-                write!(wrong, " {node} is {};", member.state).unwrap_or_default();
-            }
-            for other in
-                self.hosts.iter().filter(|other| other.daemon.is_some() && !members.contains_key(&other.name))
-            {
-                write!(wrong, " {} is no member;", other.name).unwrap_or_default();
-            }
-            if !wrong.is_empty() {
-                write!(text, "\n{}:{}", host.name, wrong.chars().take(500).collect::<String>())
-                    .unwrap_or_default();
-            }
-        }
-        text.chars().take(5_000).collect()
+        Vec::from_iter(oracle::errors(&self.hosts, self.options.connects).take(10)).join("\n")
     }
 }

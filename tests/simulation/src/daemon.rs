@@ -1,36 +1,36 @@
-//! A running daemon: the gossip protocol reports to the membership.
+//! A running daemon: its strategies and its failure detector report to the membership.
 
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use cluster_core::{
     Backoff, Event, EventKind, Health, Member, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
     TopologyName, View,
     membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, PrunePolicy,
-        TopologySpec,
+        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, TopologySpec,
     },
 };
 use cluster_detector::{Codec, Description, Detector, NodeId, Output};
-use cluster_sdk::LocalNode;
+use cluster_sdk::{LocalNode, RegistryProtocol};
 use strategy_gossip::protocol::Protocol;
 
 use crate::{
     options::Options,
-    rules::{GOSSIP, LIST, Rules},
+    rules::{GOSSIP, LIST, REGISTRY, Rules},
 };
 
 const TCP: ConnectorId = ConnectorId(1);
 pub(crate) const DETECTOR_PORT: u16 = 7950;
-const MEMBERS_MAX: usize = 20_000;
+const REGISTRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A daemon from its start to its end.
 #[derive(Debug)]
 pub(crate) struct Daemon {
-    pub(crate) protocol: Protocol,
+    pub(crate) gossip: Option<Protocol>,
+    pub(crate) registry: Option<RegistryProtocol>,
     pub(crate) membership: Membership,
     pub(crate) detector: Option<(Detector, Codec)>,
     local: LocalNode,
@@ -69,15 +69,7 @@ fn topology(name: &str) -> TopologyName {
 
 impl Daemon {
     /// Starts the daemon of a node. `saved` is empty if the daemon has no saved state.
-    pub(crate) fn new(options: &Options, own: &Node, saved: Snapshot, seed: u64, now: Now) -> Self {
-        let incarnation = now.wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let local = LocalNode {
-            cluster: "shop".to_owned(),
-            name: Some(own.name().clone()),
-            incarnation: u64::try_from(incarnation).unwrap_or_default(),
-            addresses: own.addresses().map(str::to_owned).collect(),
-            ..LocalNode::default()
-        };
+    pub(crate) fn new(options: &Options, local: LocalNode, saved: Snapshot, seed: u64, now: Now) -> Self {
         let membership = MembershipOptions {
             local: node(&local),
             seed,
@@ -85,11 +77,12 @@ impl Daemon {
             members: saved.members.clone(),
         };
         let mut daemon = Self {
-            protocol: Protocol::new(&options.config, seed, now),
+            gossip: (!options.omits_gossip).then(|| Protocol::new(&options.config, seed, now)),
+            registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
             detector: node(&local).filter(|_| options.detects).map(|node| detector(node, &saved, seed, now)),
             local,
-            rules: Rules::new(saved, options.config.heartbeat_timeout.get(), now.instant),
+            rules: Rules::new(saved, now.instant),
             connections: BTreeSet::new(),
             cancelled: BTreeSet::new(),
             due: None,
@@ -107,33 +100,44 @@ impl Daemon {
             });
         }
         let connector = options.connects.then_some(TCP);
-        let prune = PrunePolicy::default();
-        for name in [GOSSIP, LIST].map(topology) {
-            daemon
-                .membership
-                .add_topology(TopologySpec { name, connector, prune, members_max: MEMBERS_MAX }, now);
-        }
-        if options.detects {
-            daemon.membership.restore_observations();
+        let topologies =
+            [(GOSSIP, !options.omits_gossip), (LIST, options.polls), (REGISTRY, options.registers)];
+        for (name, _) in topologies.into_iter().filter(|(_, is_used)| *is_used) {
+            let (has_heartbeats, uses_failure_detector) = (name != LIST, options.detects);
+            let spec = TopologySpec {
+                connector,
+                has_heartbeats,
+                uses_failure_detector,
+                ..TopologySpec::new(topology(name))
+            };
+            daemon.membership.add_topology(spec, now);
         }
         daemon.membership.restore([], false, now);
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
-        daemon.membership.strategy_started(&topology(LIST), now);
+        for name in [LIST, REGISTRY] {
+            daemon.membership.strategy_started(&topology(name), now);
+        }
         daemon.start_gossip(options, now);
+        daemon.publish_local(now);
         daemon
     }
 
-    /// Replaces the gossip strategy, as a change of its options does.
+    /// Replaces the strategies that announce the node, as a change of their options does.
     pub(crate) fn reload(&mut self, options: &Options, seed: u64, now: Now) {
-        self.membership.replace_source(&topology(GOSSIP), now);
-        self.membership.strategy_stopped(&topology(GOSSIP), now);
-        self.protocol = Protocol::new(&options.config, seed, now);
+        for name in [GOSSIP, REGISTRY].map(topology) {
+            self.membership.replace_source(&name, now);
+            self.membership.strategy_stopped(&name, now);
+        }
+        self.gossip = self.gossip.take().map(|_| Protocol::new(&options.config, seed, now));
+        self.registry = self.registry.take().map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant));
+        self.membership.strategy_started(&topology(REGISTRY), now);
         self.start_gossip(options, now);
+        self.publish_local(now);
     }
 
     fn start_gossip(&mut self, options: &Options, now: Now) {
-        self.protocol.set_local(self.local.clone(), now.instant);
-        self.protocol.set_protection(options.protection(), now.instant);
+        let Some(gossip) = &mut self.gossip else { return };
+        gossip.set_protection(options.protection(), now.instant);
         self.membership.strategy_started(&topology(GOSSIP), now);
         let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
         self.report(GOSSIP, Report::Reset(first), now);
@@ -149,23 +153,38 @@ impl Daemon {
         self.membership.set_health(&topology(LIST), health, None, now);
     }
 
-    pub(crate) fn incarnation(&self) -> u64 {
-        self.local.incarnation
-    }
-
-    /// Changes the address of the machine.
-    pub(crate) fn move_to(&mut self, address: String, now: Now) {
-        self.local.addresses = vec![address];
-        self.protocol.set_local(self.local.clone(), now.instant);
-        if let Some(node) = node(&self.local) {
-            self.membership.set_local(node.clone(), now);
-            if let Some((detector, _)) = &mut self.detector {
-                detector.set_local(Description { node, outlives_daemon: false }, now.instant);
-            }
+    /// Sets the local node, if it has changed.
+    pub(crate) fn set_local(&mut self, local: LocalNode, now: Now) {
+        let local = LocalNode { monitored: self.membership.is_monitored(), ..local };
+        if self.local != local {
+            self.local = local;
+            self.publish_local(now);
         }
     }
 
-    fn report(&mut self, name: &str, report: Report, now: Now) {
+    fn publish_local(&mut self, now: Now) {
+        let Some(node) = node(&self.local) else { return };
+        self.gossip.iter_mut().for_each(|gossip| gossip.set_local(self.local.clone(), now.instant));
+        self.registry.iter_mut().for_each(|registry| registry.handle_local(Some(node.clone()), now.instant));
+        self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
+        self.membership.set_local(node.clone(), now);
+        if let Some((detector, _)) = &mut self.detector {
+            detector.set_local(Description { node, outlives_daemon: true }, now.instant);
+        }
+    }
+
+    /// Sends the leave message of the failure detector.
+    pub(crate) fn leave(&mut self, now: Now) -> Vec<Probe> {
+        if let (Some((detector, _)), Some(node)) = (&mut self.detector, node(&self.local)) {
+            detector.set_local(Description { node: node.with_left(), outlives_daemon: true }, now.instant);
+        }
+        self.follow_detector(now)
+    }
+
+    fn report(&mut self, name: &'static str, report: Report, now: Now) {
+        if let Report::Apply(changes) = &report {
+            self.rules.handle_heartbeats(name, changes, now.instant);
+        }
         let refused = self.membership.handle_report(&topology(name), report, now);
         assert_eq!(refused, Ok(0), "the membership accepts every report");
     }
@@ -181,17 +200,14 @@ impl Daemon {
 
     /// Does what is due. Returns the datagrams to send, the work for the connector, and the events.
     pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
-        if let Some(changes) = self.protocol.poll_changes(now.instant) {
-            self.rules.handle_gossip(&changes, now.instant);
+        if let Some(changes) = self.gossip.as_mut().and_then(|gossip| gossip.poll_changes(now.instant)) {
             self.report(GOSSIP, Report::Apply(changes), now);
         }
-        let solicited = self.membership.solicited();
-        let monitored = self.detector.is_some() && self.membership.is_monitored();
-        if self.local.solicited != solicited || self.local.monitored != monitored {
-            (self.local.solicited, self.local.monitored) = (solicited, monitored);
-            self.protocol.set_local(self.local.clone(), now.instant);
+        while let Some(report) = self.registry.as_mut().and_then(|registry| registry.poll_report(now.instant))
+        {
+            self.report(REGISTRY, report, now);
         }
-        let datagrams = self.protocol.poll_transmit(now);
+        let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
         if let Some((detector, _)) = &mut self.detector {
@@ -218,7 +234,7 @@ impl Daemon {
                 }
                 Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
                 Output::Observed(name, observation) => {
-                    self.rules.handle_observation(&name, observation.liveness);
+                    self.rules.handle_observation(&name, &observation);
                     self.membership.handle_observation(&name, observation, now);
                 }
             }
@@ -228,7 +244,9 @@ impl Daemon {
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let detector = self.detector.as_ref().map(|(detector, _)| detector.poll_timeout());
-        [self.protocol.poll_timeout(), self.membership.poll_timeout(), detector].into_iter().flatten().min()
+        let gossip = self.gossip.as_ref().and_then(Protocol::poll_timeout);
+        let registry = self.registry.as_ref().map(RegistryProtocol::poll_timeout);
+        [gossip, registry, self.membership.poll_timeout(), detector].into_iter().flatten().min()
     }
 
     /// Checks that the events lead to the members.
@@ -240,7 +258,7 @@ impl Daemon {
 fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Codec) {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = Detector::new(options, Description { node, outlives_daemon: false }, now.instant);
+    let mut detector = Detector::new(options, Description { node, outlives_daemon: true }, now.instant);
     saved.members.iter().for_each(|(name, member)| detector.set_member(name, &hosts(member), now.instant));
     let mut codec = Codec::new(DETECTOR_PORT, now.wall);
     codec.set_secrets("shop", &["secret"]);
@@ -252,6 +270,5 @@ fn hosts(member: &Member) -> Vec<IpAddr> {
 }
 
 fn node(local: &LocalNode) -> Option<Node> {
-    let node = Node::new(local.name.clone()?).with_incarnation(local.incarnation);
-    Some(local.addresses.iter().fold(node, |node, address| node.address(address)))
+    Some(local.description()?.with_incarnation(local.incarnation))
 }

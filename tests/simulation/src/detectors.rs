@@ -264,7 +264,7 @@ impl Detectors {
                         at: self.now,
                         observer: node,
                         subject,
-                        liveness: observation.liveness,
+                        liveness: observation.liveness(),
                     });
                 }
                 Output::Observed(..) => {}

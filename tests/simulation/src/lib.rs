@@ -1,8 +1,9 @@
-//! A cluster in one process: many daemons with the real membership, gossip protocol and failure detector.
+//! A cluster in one process: many daemons with the real membership, gossip protocol, registry protocol and
+//! failure detector.
 //!
 //! Time is virtual, and everything random follows from one seed. The network loses, delays and reorders
-//! datagrams. Clocks are wrong, and machines crash, stop, sleep and move. Only sockets, processes and the
-//! connector are replaced.
+//! datagrams. Clocks are wrong, and machines crash, stop, sleep and move. Applications fail their checks, and
+//! drain. Only sockets, processes, the store and the connector are replaced.
 
 #![expect(
     clippy::indexing_slicing,
@@ -15,9 +16,12 @@ mod clock;
 mod cluster;
 mod daemon;
 mod detectors;
+mod host;
 mod options;
+mod oracle;
 mod rules;
 mod source;
+mod store;
 
 pub use self::{
     cluster::Cluster,

@@ -14,8 +14,14 @@ pub struct Options {
     pub is_authenticated: bool,
     /// Whether a connector connects the nodes, as `tcp` does.
     pub connects: bool,
-    /// Whether a second topology polls a [`Source`](crate::Source).
+    /// Whether the topology with gossip is left out.
+    pub omits_gossip: bool,
+    /// Whether a topology polls a [`Source`](crate::Source).
     pub polls: bool,
+    /// Whether a topology uses a registry.
+    pub registers: bool,
+    /// Whether the check of each application passes only while the node has a connection.
+    pub needs_peers: bool,
     /// Whether the daemons have a failure detector.
     pub detects: bool,
 }

@@ -7,24 +7,26 @@ use std::{
 };
 
 use cluster_core::{
-    Changes, ConnectionState, Event, EventKind, Liveness, Member, Node, NodeList, NodeName, Snapshot,
+    Changes, ConnectionState, Event, EventKind, Member, Node, NodeList, NodeName, Observation, Readiness,
+    Snapshot,
 };
 
 /// Name of the topology that uses gossip.
 pub(crate) const GOSSIP: &str = "lan";
 /// Name of the topology whose source lists the nodes.
 pub(crate) const LIST: &str = "list";
+/// Name of the topology that uses a registry.
+pub(crate) const REGISTRY: &str = "registry";
 
 /// Inputs that the rules depend on, and the members according to the events.
 #[derive(Debug)]
 pub(crate) struct Rules {
     snapshot: Snapshot,
-    heartbeat_timeout: Duration,
-    /// Time of the last heartbeat of each node.
-    heartbeats: BTreeMap<NodeName, Instant>,
+    /// Time of the last heartbeat of each node in each topology.
+    heartbeats: BTreeMap<(&'static str, NodeName), Instant>,
     missing: BTreeMap<NodeName, Missing>,
-    /// Last result of the failure detector for each member.
-    liveness: BTreeMap<NodeName, Liveness>,
+    /// Last answer of each member to the failure detector, and whether it still answers.
+    answers: BTreeMap<NodeName, (Node, bool)>,
     started_at: Instant,
     /// Time since which the daemon has not been frozen.
     resumed_at: Instant,
@@ -36,7 +38,7 @@ pub(crate) struct Rules {
 struct Step {
     /// Nodes that a topology has reported.
     reported: Vec<(&'static str, NodeName)>,
-    left: Vec<NodeName>,
+    left: Vec<(&'static str, Node)>,
     has_connector_input: bool,
 }
 
@@ -49,25 +51,24 @@ struct Missing {
 }
 
 impl Rules {
-    pub(crate) fn new(snapshot: Snapshot, heartbeat_timeout: Duration, now: Instant) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, now: Instant) -> Self {
         Self {
             snapshot,
-            heartbeat_timeout,
             heartbeats: BTreeMap::new(),
             missing: BTreeMap::new(),
-            liveness: BTreeMap::new(),
+            answers: BTreeMap::new(),
             started_at: now,
             resumed_at: now,
             step: Step::default(),
         }
     }
 
-    pub(crate) fn handle_gossip(&mut self, changes: &Changes, now: Instant) {
-        for name in names(&changes.upserts) {
-            self.heartbeats.insert(name.clone(), now);
-            self.step.reported.push((GOSSIP, name));
+    pub(crate) fn handle_heartbeats(&mut self, topology: &'static str, changes: &Changes, now: Instant) {
+        for node in nodes(&changes.upserts) {
+            self.step.reported.push((topology, node.name().clone()));
+            self.heartbeats.insert((topology, node.name().clone()), now);
         }
-        self.step.left.extend(names(&changes.removals));
+        self.step.left.extend(nodes(&changes.removals).map(|node| (topology, node)));
     }
 
     pub(crate) fn handle_answer(&mut self, nodes: &[Node], now: Instant) {
@@ -85,8 +86,12 @@ impl Rules {
         self.step.reported.extend(listed.into_iter().map(|name| (LIST, name.clone())));
     }
 
-    pub(crate) fn handle_observation(&mut self, name: &NodeName, liveness: Liveness) {
-        self.liveness.insert(name.clone(), liveness);
+    pub(crate) fn handle_observation(&mut self, name: &NodeName, observation: &Observation) {
+        if let Observation::Alive(node) = observation {
+            self.answers.insert(name.clone(), (node.clone(), true));
+        } else if let Some((_, answers)) = self.answers.get_mut(name) {
+            *answers = false;
+        }
     }
 
     pub(crate) fn handle_connector(&mut self) {
@@ -109,9 +114,15 @@ impl Rules {
         for member in &before {
             self.check_change(member, now);
         }
+        self.answers.retain(|name, _| self.snapshot.members.contains_key(name));
         let Step { reported, left, .. } = std::mem::take(&mut self.step);
-        for name in &left {
-            assert!(!is_in(GOSSIP, self.member(name)), "rule 1: {name} has left, and is still a member");
+        for (topology, node) in &left {
+            let member = self.member(node.name());
+            let is_earlier = member.is_some_and(|member| node.incarnation() < member.incarnation);
+            assert!(
+                is_earlier || !is_in(topology, member),
+                "rule 1: {node:?} has left, and is still a member"
+            );
         }
         for (topology, name) in &reported {
             let is_local = self.member(name).is_some_and(|member| member.is_self);
@@ -141,31 +152,24 @@ impl Rules {
     /// 3).
     fn check_change(&mut self, before: &Member, now: Instant) {
         let (name, after) = (&before.name, self.member(&before.name));
-        let has_left = self.step.left.contains(name);
-        let silence = now - self.heartbeats.get(name).copied().unwrap_or(self.started_at);
+        let answer = self.answers.get(name);
+        let has_left =
+            answer.map_or(before.evidence.readiness == Readiness::Left, |(node, _)| node.has_left());
         if let Some(after) = after.filter(|member| !member.is_self) {
             assert!(!after.topologies.is_empty(), "rule 6: no topology reports {name}");
-            let liveness = self.liveness.get(name).copied();
-            if liveness.is_some_and(Liveness::is_dead) && !after.is_up() {
-                assert!(after.reason.is_some(), "rule 9: {after:?}");
-            } else if connection(after) != ConnectionState::None {
-                // A conclusion from before the restart of the daemon holds until the node answers.
-                let is_restored = liveness != Some(Liveness::Alive) && !before.is_up() && !after.is_up();
-                assert!(
-                    is_restored || after.is_up() == (connection(after) == ConnectionState::Up),
-                    "rule 4: {after:?}"
-                );
-            } else if before.is_up()
-                && !after.is_up()
-                && is_in(LIST, Some(before)) == is_in(LIST, Some(after))
-            {
-                assert!(silence >= self.heartbeat_timeout, "rule 4: {name} is down after {silence:?}");
-            }
+            let is_connected = matches!(connection(after), ConnectionState::None | ConnectionState::Up);
+            assert!(is_connected || !after.is_up(), "rule 4: {after:?}");
         }
-        if is_in(GOSSIP, Some(before)) && !is_in(GOSSIP, after) {
+        for topology in
+            [GOSSIP, REGISTRY].into_iter().filter(|it| is_in(it, Some(before)) && !is_in(it, after))
+        {
+            let heartbeat = self.heartbeats.get(&(topology, name.clone()));
+            let silence = now - heartbeat.copied().unwrap_or(self.started_at);
+            let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
+            let is_dead = answer.is_none_or(|(_, answers)| !answers);
             assert!(
-                has_left || silence >= Duration::from_hours(1),
-                "rule 5: {name} was removed after {silence:?}"
+                has_left || (is_dead && silence >= Duration::from_hours(1)),
+                "rule 5: {name} was removed from {topology} after {silence:?}"
             );
         }
         if is_in(LIST, Some(before)) && !is_in(LIST, after) {
@@ -174,8 +178,8 @@ impl Rules {
                 state => state != ConnectionState::Up || self.step.has_connector_input,
             };
             let missing = self.missing.remove(name);
-            let is_due =
-                missing.is_some_and(|missing| may_be_down || now >= missing.removed_at(self.started_at));
+            let is_due = missing
+                .is_some_and(|missing| has_left || may_be_down || now >= missing.removed_at(self.started_at));
             assert!(is_due, "rule 2: {name} was removed too early");
         }
     }
@@ -193,8 +197,8 @@ impl Missing {
     }
 }
 
-fn names(nodes: &NodeList) -> impl Iterator<Item = NodeName> {
-    nodes.iter().filter_map(|node| node.to_name().ok())
+fn nodes(nodes: &NodeList) -> impl Iterator<Item = Node> {
+    nodes.iter().filter_map(|node| node.to_node().ok())
 }
 
 fn is_in(topology: &str, member: Option<&Member>) -> bool {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use cluster_core::Node;
 
+use crate::host::Host;
+
 /// Time between an answer and the next request.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -12,6 +14,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub enum Source {
     /// Answers list the running nodes.
     Correct,
+    /// Answers list all machines, whether they run or not, and a node that never ran.
+    Fixed,
     /// Answers take 20 s, so they are outdated.
     Slow,
     /// Requests fail.
@@ -29,12 +33,11 @@ impl Source {
     }
 
     /// Returns the answer to a request, or `None` if the request fails.
-    pub(crate) fn answer(
-        self,
-        running: impl Iterator<Item = Node>,
-        random: &mut fastrand::Rng,
-    ) -> Option<Vec<Node>> {
+    pub(crate) fn answer(self, hosts: &[Host], random: &mut fastrand::Rng) -> Option<Vec<Node>> {
+        let listed = hosts.iter().filter(|host| !host.is_replaced);
+        let running = listed.clone().filter(|host| host.daemon.is_some()).map(Host::node);
         match self {
+            Self::Fixed => Some(listed.map(Host::node).chain(Node::try_new("invented@h")).collect()),
             Self::Correct | Self::Slow => Some(running.collect()),
             Self::Failing => None,
             Self::Empty => Some(Vec::new()),

@@ -1,34 +1,61 @@
-//! Clusters with random faults. Each daemon checks the rules of the membership after each input. If a check
-//! fails, proptest shrinks the faults and prints them.
+//! Clusters with random faults, in which the membership, gossip, a registry, a list, the failure detector,
+//! checks and draining run together. Each cluster has three phases:
 //!
-//! `PROPTEST_RNG_SEED` sets the seed, `PROPTEST_CASES` the number of clusters, `SIM_NODES` their size, and
-//! `SIM_MINUTES` the virtual time with faults.
+//! 1. Random faults. Each daemon checks the rules of the membership after each input.
+//! 2. The faults end. Then the members of each daemon must agree with the simulated truth.
+//! 3. Something happens that harms no node, in some clusters for two hours. No member may go down or leave.
+//!
+//! If a check fails, proptest shrinks the faults and prints them. `PROPTEST_RNG_SEED` sets the seed,
+//! `PROPTEST_CASES` the number of clusters, `SIM_NODES` their size, and `SIM_MINUTES` the time with faults.
 #![cfg(test)]
 
 use std::{cell::RefCell, env, fs, path::Path, time::Duration};
 
-use cluster_core::EventKind;
+use cluster_core::NodeName;
 use cluster_sdk::serde_json::json;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
 use simulation::{Cluster, Options, Source};
 
-/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat
-/// time-out, and the delay after a short connection.
-const RECOVERY_MAX: Duration = Duration::from_secs(20 + 30 + 10);
-/// Time after the recovery in which no member may go down: two heartbeat time-outs.
-const STABLE_FOR: Duration = Duration::from_secs(60);
+/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out
+/// of seven nodes with rare heartbeats, and the damping after a flap.
+const RECOVERY_MAX: Duration = Duration::from_secs(20 + 42 + 15);
+/// Duration of the last phase: more than two heartbeat time-outs, or more than the time until a removal.
+const LAST_PHASES: [Duration; 2] = [Duration::from_secs(100), Duration::from_hours(2)];
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the test uses all combinations")]
 struct Script {
     /// Seed of the network and of the daemons.
     seed: u64,
-    is_authenticated: bool,
-    connects: bool,
-    polls: bool,
-    detects: bool,
+    setup: Setup,
     /// Faults with their times in milliseconds.
     faults: Vec<(u64, Fault)>,
+    harmless: Harmless,
+    last_phase: Duration,
+}
+
+/// Selection of [`Options`].
+#[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the test uses all combinations")]
+struct Setup {
+    is_authenticated: bool,
+    connects: bool,
+    gossips: bool,
+    polls: bool,
+    registers: bool,
+    detects: bool,
+    needs_peers: bool,
+}
+
+/// Event of the last phase. If it would harm the nodes of a setup, nothing happens.
+#[derive(Debug, Clone, Copy)]
+enum Harmless {
+    MulticastStops,
+    LinkBreaks,
+    OneNodeLosesTheStore,
+    StoreFails,
+    EarlierStartStops,
+    DaemonRestarts,
+    Reload,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -36,37 +63,43 @@ enum Fault {
     Network { loss_percent: u8, duplicate_percent: u8, delay_ms_max: u64 },
     Block { from: usize, to: usize },
     Split { first: usize },
+    MulticastStops,
     Heal,
     Source(Source),
     Machine(usize, MachineFault),
 }
 
-/// Fault of one machine. It ends the previous fault of that machine: a stopped daemon starts, and a frozen
-/// one continues.
+/// Fault of one machine. It ends the previous fault of that machine: a stopped node starts with its saved
+/// state, and a frozen one continues.
 #[derive(Debug, Clone, Copy)]
 enum MachineFault {
     None,
     Crash,
+    PowerLoss,
     Stop,
+    /// The node starts again, without saved state.
     Restart,
-    RestartWithState,
+    RestartDaemon,
     Reload,
     Freeze,
     Move,
+    LoseStore,
+    Failing(bool),
+    Draining(bool),
     /// Error of the clock in seconds.
     Clock(i64),
 }
 
 #[test]
 fn the_rules_hold_in_a_few_clusters() {
-    simulate(16, 5, 2);
+    simulate(16, 5, 2, LAST_PHASES[0]);
 }
 
 #[test]
 #[ignore = "make sim"]
 fn the_rules_hold_in_many_clusters() {
     let (nodes, minutes) = (variable("SIM_NODES", 7), variable("SIM_MINUTES", 5));
-    let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into());
+    let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into(), Duration::MAX);
     let seed = env::var("PROPTEST_RNG_SEED").ok();
     let result = json!({ "nodes": nodes, "minutes": minutes, "seed": seed, "recovered_after_s": recoveries });
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../reliability/sim");
@@ -79,7 +112,7 @@ fn variable(name: &str, default: u16) -> u16 {
 }
 
 /// Returns for each cluster the seconds from the end of the faults until all daemons agree.
-fn simulate(cases: u32, nodes: usize, minutes: u64) -> Vec<f64> {
+fn simulate(cases: u32, nodes: usize, minutes: u64, last_phase_max: Duration) -> Vec<f64> {
     let config = ProptestConfig {
         cases,
         failure_persistence: None,
@@ -88,6 +121,7 @@ fn simulate(cases: u32, nodes: usize, minutes: u64) -> Vec<f64> {
     };
     let recoveries = RefCell::new(Vec::new());
     let result = TestRunner::new(config).run(&scripts(nodes, minutes), |script| {
+        let script = Script { last_phase: script.last_phase.min(last_phase_max), ..script };
         let recovery = run(script, nodes, Duration::from_mins(minutes));
         recoveries.borrow_mut().push(recovery.as_secs_f64());
         Ok(())
@@ -100,62 +134,156 @@ fn simulate(cases: u32, nodes: usize, minutes: u64) -> Vec<f64> {
 }
 
 fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
+    use Harmless as H;
+
+    let faults =
+        vec(((0..minutes * 60_000).no_shrink(), faults(nodes)), 0..usize::try_from(minutes * 20).unwrap());
+    let harmless = select(
+        &[
+            H::MulticastStops,
+            H::LinkBreaks,
+            H::OneNodeLosesTheStore,
+            H::StoreFails,
+            H::EarlierStartStops,
+            H::DaemonRestarts,
+            H::Reload,
+        ][..],
+    );
+    (faults, any::<u64>().no_shrink(), setups(), harmless, 0..16_u8).prop_map(
+        |(mut faults, seed, setup, harmless, draw)| {
+            faults.sort_by_key(|(at, _)| *at);
+            // Long phases are expensive. They matter most if the only source of a member stays silent.
+            let sources = [setup.gossips, setup.polls, setup.registers].into_iter().filter(|it| *it).count();
+            let lasts = matches!(harmless, H::MulticastStops | H::LinkBreaks | H::OneNodeLosesTheStore);
+            let is_long = draw >= if sources == 1 && lasts && setup.detects { 4 } else { 15 };
+            Script { seed, setup, faults, harmless, last_phase: LAST_PHASES[usize::from(is_long)] }
+        },
+    )
+}
+
+fn setups() -> impl Strategy<Value = Setup> {
+    (any::<[bool; 6]>(), proptest::bool::weighted(0.7)).prop_map(
+        |([is_authenticated, connects, gossips, polls, registers, needs_peers], detects)| {
+            // Something has to report the nodes, and to carry their checks.
+            let gossips = gossips || !(registers || (polls && detects));
+            Setup {
+                is_authenticated,
+                connects,
+                gossips,
+                polls,
+                registers,
+                detects,
+                needs_peers: needs_peers && connects,
+            }
+        },
+    )
+}
+
+fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
     use MachineFault as M;
 
+    let ends = [M::Crash, M::PowerLoss, M::Stop, M::Restart, M::RestartDaemon];
+    let others = [M::None, M::Reload, M::Freeze, M::Move, M::LoseStore];
     let machine = prop_oneof![
-        8 => select(&[M::None, M::Crash, M::Stop, M::Restart, M::RestartWithState, M::Reload, M::Freeze, M::Move][..]),
+        10 => select([ends, others].concat()),
         1 => select(&[0, -20, 20, -86_400, 86_400][..]).prop_map(M::Clock),
+        2 => any::<bool>().prop_map(M::Failing),
+        2 => any::<bool>().prop_map(M::Draining),
     ];
-    let fault = prop_oneof![
-        2 => Just(Fault::Heal),
+    prop_oneof![
+        3 => Just(Fault::Heal),
         1 => (0..40_u8, 0..30_u8, 0..1_500_u64).prop_map(|(loss_percent, duplicate_percent, delay_ms_max)| {
             Fault::Network { loss_percent, duplicate_percent, delay_ms_max }
         }),
         1 => (0..nodes, 0..nodes).prop_map(|(from, to)| Fault::Block { from, to }),
         1 => (0..nodes).prop_map(|first| Fault::Split { first }),
-        2 => select(&[Source::Correct, Source::Slow, Source::Failing, Source::Empty, Source::Wrong][..])
+        1 => Just(Fault::MulticastStops),
+        2 => select(&[Source::Correct, Source::Fixed, Source::Slow, Source::Failing, Source::Empty, Source::Wrong][..])
             .prop_map(Fault::Source),
-        10 => (0..nodes, machine).prop_map(|(host, fault)| Fault::Machine(host, fault)),
-    ];
-    let faults = vec(((0..minutes * 60_000).no_shrink(), fault), 0..usize::try_from(minutes * 20).unwrap());
-    (faults, any::<u64>().no_shrink(), any::<[bool; 4]>()).prop_map(
-        |(mut faults, seed, [is_authenticated, connects, polls, detects])| {
-            faults.sort_by_key(|(at, _)| *at);
-            Script { seed, is_authenticated, connects, polls, detects, faults }
-        },
-    )
+        14 => (0..nodes, machine).prop_map(|(host, fault)| Fault::Machine(host, fault)),
+    ]
 }
 
 fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
-    let Script { seed, is_authenticated, connects, polls, detects, faults } = script;
+    let Script { seed, setup, faults, harmless, last_phase } = script;
+    let Setup { is_authenticated, connects, gossips, polls, registers, detects, needs_peers } = setup;
     let secrets = if is_authenticated { vec!["secret".to_owned()] } else { Vec::new() };
-    let mut cluster = Cluster::new(
-        seed,
-        nodes,
-        Options { secrets, is_authenticated, connects, polls, detects, ..Options::default() },
-    );
+    let options = Options {
+        secrets,
+        is_authenticated,
+        connects,
+        polls,
+        registers,
+        detects,
+        needs_peers,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::new(seed, nodes, Options { omits_gossip: !gossips, ..options });
     for (at, fault) in faults {
         cluster.run_for(Duration::from_millis(at).saturating_sub(cluster.now()));
         inject(&mut cluster, fault);
     }
     cluster.run_for(duration.saturating_sub(cluster.now()));
 
-    // All faults end. Daemons that have ended do not start again.
+    end_faults(&mut cluster, setup, nodes);
+    let recovery = cluster.run_until(RECOVERY_MAX, Cluster::agrees);
+    cluster.run_for(RECOVERY_MAX.saturating_sub(recovery));
+    assert!(cluster.agrees(), "{}", cluster.describe());
+
+    let earlier = begin(&mut cluster, harmless, setup);
+    cluster.run_for(last_phase);
+    // Dead nodes are removed, and are no loss.
+    let lives =
+        |name: &NodeName| (0..nodes).any(|host| cluster.runs(host) && name.as_str() == format!("n{host}@h"));
+    let loss = cluster.losses.iter().find(|loss| lives(&loss.node) && Some(loss.host) != earlier);
+    assert_eq!(loss, None, "a living member went down, or was removed");
+    assert!(cluster.agrees(), "{}", cluster.describe());
+    recovery
+}
+
+/// Ends all faults. The first three nodes run and serve. The others may stay dead, failing or draining.
+fn end_faults(cluster: &mut Cluster, setup: Setup, nodes: usize) {
     cluster.heal();
-    cluster.source = Source::Correct;
-    inject(&mut cluster, Fault::Network { loss_percent: 0, duplicate_percent: 0, delay_ms_max: 2 });
+    // Without a failure detector and a connector, only the source can show that a node is dead.
+    cluster.source = if setup.detects || setup.connects { Source::Fixed } else { Source::Correct };
+    inject(cluster, Fault::Network { loss_percent: 0, duplicate_percent: 0, delay_ms_max: 2 });
     for host in 0..nodes {
         cluster.set_clock(host, 0);
         cluster.resume_process(host);
+        if host < 3 {
+            inject(cluster, Fault::Machine(host, MachineFault::Failing(false)));
+        }
+        // A draining node gets no connections, so such a check would fail.
+        if host < 3 || setup.needs_peers {
+            cluster.set_draining(host, false);
+        }
     }
-    let recovery = cluster.run_until(RECOVERY_MAX, Cluster::agrees);
-    cluster.run_for(RECOVERY_MAX.saturating_sub(recovery));
+}
+
+/// Begins the last phase. Returns the number of an earlier start that has ended.
+fn begin(cluster: &mut Cluster, harmless: Harmless, setup: Setup) -> Option<usize> {
+    let Setup { connects, detects, .. } = setup;
     cluster.losses.clear();
-    cluster.run_for(STABLE_FOR);
-    let down = cluster.losses.iter().find(|loss| loss.kind == EventKind::NodeDown);
-    assert_eq!(down, None, "a member went down without a fault");
-    assert!(cluster.agrees(), "{}", cluster.describe());
-    recovery
+    match harmless {
+        Harmless::MulticastStops if detects => cluster.drops_gossip = true,
+        Harmless::LinkBreaks if detects && !connects => {
+            cluster.block(0, 1);
+            cluster.block(1, 0);
+        }
+        Harmless::OneNodeLosesTheStore if detects => cluster.without_store = [0].into(),
+        Harmless::StoreFails => cluster.without_store = (0..usize::from(u8::MAX)).collect(),
+        Harmless::EarlierStartStops if !connects => {
+            let earlier = cluster.start_successor(0);
+            cluster.run_until(RECOVERY_MAX, Cluster::agrees);
+            cluster.losses.clear();
+            cluster.stop(earlier);
+            return Some(earlier);
+        }
+        Harmless::DaemonRestarts if !connects => cluster.restart_daemon(0),
+        Harmless::Reload => cluster.reload(0),
+        _ => {}
+    }
+    None
 }
 
 fn inject(cluster: &mut Cluster, fault: Fault) {
@@ -167,26 +295,31 @@ fn inject(cluster: &mut Cluster, fault: Fault) {
         }
         Fault::Block { from, to } => cluster.block(from, to),
         Fault::Split { first } => cluster.split(first),
+        Fault::MulticastStops => cluster.drops_gossip = true,
         Fault::Heal => cluster.heal(),
         Fault::Source(source) => cluster.source = source,
         Fault::Machine(host, fault) => {
             if !cluster.runs(host) {
-                cluster.start(host);
+                cluster.boot(host);
             }
             cluster.resume_process(host);
             match fault {
                 MachineFault::None => {}
                 MachineFault::Crash => cluster.crash(host),
+                MachineFault::PowerLoss => cluster.cut_power(host),
                 MachineFault::Stop => cluster.stop(host),
                 MachineFault::Restart => {
                     cluster.crash(host);
                     cluster.start(host);
                 }
-                MachineFault::RestartWithState => cluster.restart_with_state(host),
+                MachineFault::RestartDaemon => cluster.restart_daemon(host),
                 MachineFault::Reload => cluster.reload(host),
                 MachineFault::Freeze => cluster.freeze(host),
                 MachineFault::Move => cluster.move_host(host),
+                MachineFault::LoseStore => drop(cluster.without_store.insert(host)),
                 MachineFault::Clock(error) => cluster.set_clock(host, error),
+                MachineFault::Failing(is_failing) => cluster.set_failing(host, is_failing),
+                MachineFault::Draining(is_draining) => cluster.set_draining(host, is_draining),
             }
         }
     }

@@ -107,6 +107,7 @@ fn op() -> impl Strategy<Value = Op> {
         topology().prop_map(|name| Op::Degraded(name, "403")),
         topology().prop_map(Op::Remove),
         topology().prop_map(Op::ReplaceSource),
+        (topology(), any::<bool>()).prop_map(|(name, has_heartbeats)| Op::Heartbeats(name, has_heartbeats)),
         prop_oneof![3 => Just(&[][..]), 1 => Just(&["t"][..])].prop_map(Op::Restart),
         (topology(), select(vec![None, TCP, ERL])).prop_map(changed),
         topology().prop_map(added),
@@ -142,16 +143,16 @@ fn added(name: &'static str) -> Op {
 /// Checks that each listed node is connected, and that no other managed node is.
 fn check_connections(world: &World) {
     let membership = &world.membership;
-    if membership.topologies.values().any(|topology| topology.is_local_leaving) {
+    if membership.topologies.values().any(|topology| topology.is_local_leaving()) {
         return;
     }
     for topology in membership.topologies.values() {
-        // Other topologies connect a node only after a report.
-        let is_list = topology.ttl.is_none() && !topology.awaits_list;
-        let Some(id) = topology.spec.connector.filter(|_| is_list) else { continue };
-        let is_silent = |node| topology.get(node).unwrap().absence() == Some(Absence::Silent);
+        let Some(id) = topology.spec().connector else { continue };
+        let is_silent = |node| {
+            topology.get(node).is_some_and(|it| it.is_heartbeat() || it.absence() == Some(Absence::Silent))
+        };
         for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {
-            let reachability = membership.connectors[&id].reachability(node);
+            let reachability = membership.connectors[&id].connections()[node].reachability();
             assert_eq!(reachability, Reachability::Up, "{node} is reported and not connected");
             assert_eq!(membership.members[node].state, MemberState::Up, "{node}");
         }
@@ -159,7 +160,7 @@ fn check_connections(world: &World) {
     for (id, connector) in &membership.connectors {
         for node in connector.connections().keys() {
             let mut topologies =
-                membership.topologies.values().filter(|topology| topology.spec.connector == Some(*id));
+                membership.topologies.values().filter(|topology| topology.spec().connector == Some(*id));
             let is_wanted = topologies.any(|topology| topology.get(node).is_some());
             assert!(
                 is_wanted || connector.unmanaged().contains(node),
@@ -173,7 +174,7 @@ fn check_connections(world: &World) {
 fn is_kept(world: &World, node: &NodeName) -> bool {
     let mut topologies = world.membership.topologies.values();
     topologies.any(|topology| {
-        topology.get(node).is_some_and(|reported| reported.node.is_leaving() || !reported.node.is_ready())
+        topology.get(node).is_some_and(|reported| reported.node().is_leaving() || !reported.node().is_ready())
     })
 }
 
@@ -239,7 +240,7 @@ proptest! {
         world.run(&Op::Restart(&[]));
         let after = world.membership.snapshot().members;
         assert!(before.keys().eq(after.keys()), "{before:?} {after:?}");
-        let is_own = |name| world.membership.topologies[name].spec.connector == TCP;
+        let is_own = |name| world.membership.topologies[name].spec().connector == TCP;
         for (old, new) in before.values().zip(after.values()) {
             if !old.topologies.iter().any(|report| is_own(&report.name)) {
                 let plain = |member: &Member| {

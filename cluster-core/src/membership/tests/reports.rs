@@ -339,16 +339,15 @@ fn a_node_that_leaves_one_part_stays_while_another_part_reports_it() {
 #[test]
 fn a_restart_that_two_sources_report_has_one_pair_of_events() {
     for (was_dead, is_detector_first) in [(true, true), (true, false), (false, true), (false, false)] {
-        let mut cluster = Scenario::with_heartbeats(Connect::None, "a/1");
-        cluster.observe("a/1", Liveness::Alive, None);
+        let mut cluster = Scenario::with_detector(Connect::None, true, "a/1");
         if was_dead {
-            cluster.observe("a/1", Liveness::Stopped, None);
+            cluster.conclude("a/1", Liveness::Stopped);
         }
         if is_detector_first {
-            cluster.observe("a/2", Liveness::Alive, None);
+            cluster.answer_probes("a/2");
         }
         cluster.beat("a/2");
-        cluster.observe("a/2", Liveness::Alive, None);
+        cluster.answer_probes("a/2");
         cluster.check("a");
         let events = [EventKind::NodeDown, EventKind::NodeUp].map(|kind| cluster.count(kind, "a"));
         assert_eq!(events, [1, 1], "was dead: {was_dead}, the detector is first: {is_detector_first}");

@@ -216,6 +216,7 @@ fn explain_shows_the_last_attempts_and_the_next_one() {
     check(expect![[r#"
         topology t by tcp
             0.0 topology_changed t
+        t receives heartbeats
         t has [] for 30 s
             0.0 topology_changed t
         t +[] -[a/3]

@@ -1,15 +1,17 @@
 //! Checks of the rules in `docs/reference/membership.md`. They run after each step of each script.
 
 use super::{
-    super::Membership,
+    super::{Membership, decision::decide},
     script::{self, Op},
 };
 use crate::{
     connections::Reachability,
     discovery::Absence,
     event::{Event, EventKind},
-    member::{ConnectionState, Member, MemberState},
+    member::{Member, MemberState},
     name::NodeName,
+    reason::Reason,
+    status::Health,
 };
 
 /// Checks rule 1: a node that leaves is removed immediately. Rule 8: a reported node is always accepted.
@@ -22,7 +24,7 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
         _ => return,
     };
     let Some(topology) = membership.topologies.get(*topology) else { return };
-    if topology.refusal.is_some() {
+    if topology.health().0 >= Health::Degraded {
         return;
     }
     let names = |text: &str| -> Vec<NodeName> {
@@ -40,7 +42,7 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
     }
     if matches!(op, Op::Complete(..)) {
         for (node, reported) in topology.unconfirmed() {
-            let has_left = reported.node.is_leaving() || !reported.node.is_ready();
+            let has_left = !reported.is_heartbeat() && !reported.node().serves();
             assert!(
                 !has_left,
                 "{node} was leaving or not ready and is no longer listed, but was not removed"
@@ -49,7 +51,7 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
     }
 }
 
-/// Checks rule 4: what makes a member `up`. Rule 6: a node is a member while a topology reports it.
+/// Checks that each member shows the decision about its current evidence. Rule 6: a node is a member while a topology reports it.
 pub(super) fn check_members(membership: &Membership) {
     for (name, topology) in &membership.topologies {
         for node in topology.names() {
@@ -57,20 +59,9 @@ pub(super) fn check_members(membership: &Membership) {
         }
     }
     for member in membership.members.values().filter(|member| !member.is_self) {
-        let reported = membership.topologies.values().filter_map(|topology| topology.get(&member.name));
-        let reported: Vec<_> = reported.collect();
-        assert!(!reported.is_empty(), "no topology has {}", member.name);
-        let has_connection = |states: &[ConnectionState]| {
-            member.topologies.iter().any(|report| states.contains(&report.connection))
-        };
-        let is_up = if member.topologies.iter().all(|report| report.connection == ConnectionState::None) {
-            reported.iter().any(|node| node.node.is_ready() && node.absence() != Some(Absence::Silent))
-        } else {
-            has_connection(&[ConnectionState::Up, ConnectionState::Unknown])
-        };
-        let is_leaving = reported.iter().any(|node| node.node.is_leaving());
-        assert_eq!(member.state == MemberState::Leaving, is_leaving, "{member:?}");
-        assert_eq!(member.state == MemberState::Up, is_up && !is_leaving, "{member:?}");
+        let evidence = membership.evidence(&member.name);
+        let decision = decide(&evidence.unwrap_or_else(|| panic!("no topology has {}", member.name)));
+        assert_eq!((member.state, &member.reason), (decision.state, &decision.reason), "{member:?}");
     }
 }
 
@@ -80,14 +71,17 @@ pub(super) fn check_event(event: &Event, before: Option<&Member>) {
     let (was_up, is_up) = (is_up(before), is_up(event.member.as_deref()));
     assert_eq!(event.kind == EventKind::NodeUp, !was_up && is_up, "{event:?}");
     assert_eq!(event.kind == EventKind::NodeDown, was_up && !is_up, "{event:?}");
+    assert!(event.reason.iter().all(|reason| Reason::code(reason).is_some()), "{event:?}");
+    let is_discovered = |member: &Member| member.state == MemberState::Discovered;
+    assert!(!was_up || !event.member.as_deref().is_some_and(is_discovered), "{event:?}");
 }
 
 /// Checks rules 2 and 5, long after the last report: no node is missing any more, and no silent node is down.
 pub(super) fn check_removals(membership: &Membership) {
-    for topology in membership.topologies.values().filter(|topology| !topology.spec.prune.never) {
-        let connector = topology.spec.connector.and_then(|id| membership.connectors.get(&id));
+    for topology in membership.topologies.values().filter(|topology| !topology.spec().prune.never) {
         for (node, reported) in topology.unconfirmed() {
-            let is_up = connector.is_some_and(|connector| connector.reachability(node) == Reachability::Up);
+            let mut connections = membership.connectors.values().filter_map(|it| it.connections().get(node));
+            let is_up = connections.any(|connection| connection.reachability() == Reachability::Up);
             let is_silent = reported.absence() == Some(Absence::Silent);
             let has_answered = !matches!(reported.absence(), Some(Absence::Restored | Absence::Replaced));
             assert!(!has_answered || (is_silent && is_up), "{node} is still there: {reported:?}");

@@ -10,7 +10,7 @@ use std::{
 use super::{
     super::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership, MembershipOptions, Outcome,
-        PrunePolicy, TopologySpec,
+        TopologySpec,
     },
     script::{name, node, nodes, short},
 };
@@ -19,8 +19,8 @@ use crate::{
     event::{Event, EventKind},
     member::MemberState,
     name::TopologyName,
-    node::Node,
     observation::{Liveness, Observation},
+    reason::ReasonCode,
     status::Health,
     time::Now,
     view::{Changes, Completeness, Report, View},
@@ -47,6 +47,8 @@ pub(super) struct Scenario {
     closing: BTreeSet<String>,
     inputs: BTreeMap<(Duration, usize), ConnectorInput>,
     connect: Connect,
+    has_heartbeats: bool,
+    has_detector: bool,
     /// Nodes that send a heartbeat each second.
     heartbeats: String,
     begin: Instant,
@@ -73,6 +75,8 @@ impl Scenario {
             closing: BTreeSet::new(),
             inputs: BTreeMap::new(),
             connect,
+            has_heartbeats: false,
+            has_detector: false,
             heartbeats: String::new(),
             begin,
             passed: Duration::ZERO,
@@ -134,19 +138,54 @@ impl Scenario {
         scenario
     }
 
+    /// Creates a scenario whose nodes are up, and answer the failure detector.
+    pub(super) fn with_detector(connect: Connect, has_heartbeats: bool, nodes: &str) -> Self {
+        let mut scenario = if has_heartbeats { Self::with_heartbeats } else { Self::with }(connect, nodes);
+        scenario.use_detector(true);
+        scenario.answer_probes(nodes);
+        scenario.check_up(nodes);
+        assert!(scenario.events.iter().all(|event| event.kind == EventKind::NodeUpdated));
+        scenario.events.clear();
+        scenario
+    }
+
     pub(super) fn limit(&mut self, members_max: usize) {
         self.membership.change_topology(self.spec(members_max), self.now());
     }
 
+    /// A reload sets whether the topology uses the failure detector.
+    pub(super) fn use_detector(&mut self, has_detector: bool) {
+        self.has_detector = has_detector;
+        self.limit(2_000);
+        self.follow();
+    }
+
+    /// A reload replaces the strategy by one that lists its nodes, or by one with heartbeats.
+    pub(super) fn replace_strategy(&mut self, has_heartbeats: bool) {
+        self.has_heartbeats = has_heartbeats;
+        self.heartbeats.clear();
+        self.limit(2_000);
+        self.membership.replace_source(&topology(), self.now());
+        self.membership.strategy_stopped(&topology(), self.now());
+        self.membership.strategy_started(&topology(), self.now());
+        self.follow();
+    }
+
     fn spec(&self, members_max: usize) -> TopologySpec {
         let connector = (self.connect != Connect::None).then_some(CONNECTOR);
-        TopologySpec { name: topology(), connector, prune: PrunePolicy::default(), members_max }
+        let (has_heartbeats, uses_failure_detector) = (self.has_heartbeats, self.has_detector);
+        TopologySpec {
+            connector,
+            has_heartbeats,
+            uses_failure_detector,
+            members_max,
+            ..TopologySpec::new(topology())
+        }
     }
 
     /// The daemon restarts. It keeps its members, and the connections of a BEAM node.
     pub(super) fn restart(&mut self) {
         let before = self.membership.snapshot();
-        let has_detector = !self.membership.observations.is_empty();
         let options = MembershipOptions {
             revision: before.revision,
             members: before.members,
@@ -156,9 +195,6 @@ impl Scenario {
         self.membership = Membership::new(options, self.now());
         self.inputs.clear();
         self.configure();
-        if has_detector {
-            self.membership.restore_observations();
-        }
         self.membership.restore([&topology()], false, self.now());
         self.run();
     }
@@ -224,12 +260,21 @@ impl Scenario {
         }
     }
 
-    /// The failure detector reports a node. A living node describes itself, with the reason if its check
-    /// fails.
-    pub(super) fn observe(&mut self, described: &str, liveness: Liveness, failure: Option<&str>) {
-        let described = failure.into_iter().fold(node(described), Node::with_failure);
-        let node = Some(described.clone()).filter(|_| liveness == Liveness::Alive);
-        self.membership.handle_observation(described.name(), Observation { liveness, node }, self.now());
+    /// These nodes answer the failure detector, with these descriptions.
+    pub(super) fn answer_probes(&mut self, described: &str) {
+        for node in described.split_whitespace().map(node) {
+            self.membership.handle_observation(&node.name().clone(), Observation::Alive(node), self.now());
+        }
+        self.follow();
+    }
+
+    /// The failure detector reports that these starts of nodes do not answer.
+    pub(super) fn conclude(&mut self, nodes: &str, conclusion: Liveness) {
+        for node in nodes.split_whitespace().map(node) {
+            let dead = Observation::Dead { conclusion, incarnation: node.incarnation() };
+            let observation = if conclusion.is_dead() { dead } else { Observation::Unanswered };
+            self.membership.handle_observation(node.name(), observation, self.now());
+        }
         self.follow();
     }
 
@@ -279,6 +324,8 @@ impl Scenario {
 
     /// A source of heartbeats starts.
     pub(super) fn listen(&mut self) {
+        self.has_heartbeats = true;
+        self.limit(2_000);
         self.report(Report::Reset(
             View { completeness: Completeness::Partial, ..View::complete([]) }.with_ttl(TTL),
         ));
@@ -389,6 +436,11 @@ impl Scenario {
             }
         }
         text
+    }
+
+    /// Returns the code of the reason of a member.
+    pub(super) fn code(&self, node: &str) -> Option<ReasonCode> {
+        self.membership.snapshot().members[&name(node)].reason.as_ref()?.code()
     }
 
     /// Returns the first address of a member.

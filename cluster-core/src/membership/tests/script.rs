@@ -1,7 +1,7 @@
 //! Operations of test scripts.
 //!
-//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?]`, where `!` means leaving and `?` means not
-//! ready. The local node is `me`.
+//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?][#][$]`, where `!` means leaving, `?` not ready,
+//! `#` a failing check, and `$` left. The local node is `me`.
 
 use std::{fmt, time::Duration};
 
@@ -22,6 +22,8 @@ pub(super) const RETAINED: &str = "kept";
 pub(super) enum Op {
     /// Adds a topology.
     Topology(&'static str, Option<ConnectorId>, PrunePolicy),
+    /// Sets whether the nodes of a topology send heartbeats.
+    Heartbeats(&'static str, bool),
     /// Adds a topology without a connector and with at most three members.
     Small(&'static str),
     /// Changes the connector or the prune policy of a topology.
@@ -123,6 +125,7 @@ impl Op {
             (Some(id), [_, "unavailable"]) => Self::Unavailable(id, reason),
             (Some(id), [_, "problem"]) => Self::Problem(id, Some(reason).filter(|reason| *reason != "none")),
             (_, ["topology", name, "by", connector]) => topology(name, id(connector)),
+            (_, [name, "receives", "heartbeats"]) => Self::Heartbeats(name, true),
             (_, ["small", "topology", name]) => Self::Small(name),
             (_, ["remove", name]) => id(name).map_or(Self::Remove(name), Self::RemoveConnector),
             (_, [name, "is", ..]) => Self::Complete(name, list(0), ttl),
@@ -161,18 +164,20 @@ pub(super) fn short(name: &NodeName) -> &str {
 
 /// Parses a node of a script.
 pub(super) fn node(text: &str) -> Node {
-    let end = text.find(['/', ':', '~', '!', '?']).unwrap_or(text.len());
+    let end = text.find(['/', ':', '~', '!', '?', '#', '$']).unwrap_or(text.len());
     let (name_text, mut rest) = text.split_at(end);
     let mut node = Node::new(name(name_text));
     while let Some(sign) = rest.chars().next() {
         let value = rest.get(1..).unwrap();
-        let end = value.find(['/', ':', '~', '!', '?']).unwrap_or(value.len());
+        let end = value.find(['/', ':', '~', '!', '?', '#', '$']).unwrap_or(value.len());
         let (value, after) = value.split_at(end);
         node = match sign {
             '/' => node.with_incarnation(value.parse().unwrap()),
             ':' => node.address(value),
             '~' => node.attribute("zone", value),
             '?' => node.with_not_ready(),
+            '#' => node.with_failure("its check fails"),
+            '$' => node.with_left(),
             _ => node.with_leaving(),
         };
         rest = after;
@@ -232,6 +237,8 @@ impl fmt::Display for Op {
                     write!(f, ", {policy:?}")
                 }
             }
+            Self::Heartbeats(name, true) => write!(f, "{name} receives heartbeats"),
+            Self::Heartbeats(name, false) => write!(f, "{name} receives no heartbeats"),
             Self::Small(name) => write!(f, "small topology {name}"),
             Self::ReplaceSource(name) => write!(f, "{name} has another source"),
             Self::Restart([]) => write!(f, "the host is restarted"),

@@ -6,7 +6,12 @@ use super::scenario::{
     Connect::{self, Beam, Tcp},
     Scenario, TTL,
 };
-use crate::{event::EventKind, observation::Liveness, status::Health};
+use crate::{
+    event::EventKind,
+    observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
+    reason::ReasonCode,
+    status::Health,
+};
 
 const NONE: Connect = Connect::None;
 const NINE: &str = "a b c d e f g h i";
@@ -598,11 +603,8 @@ fn the_table_is_complete() {
 #[test]
 fn a_machine_loses_power() {
     for connect in [NONE, Tcp, Beam] {
-        let mut cluster = Scenario::with(connect, "a b");
-        cluster.observe("a", Liveness::Alive, None);
-        cluster.observe("b", Liveness::Unanswered, None);
-        cluster.check_no_events();
-        cluster.observe("a", Liveness::Unreachable, None);
+        let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
+        cluster.conclude("a/1", Unreachable);
         cluster.wait(60);
         cluster.check("a:down b");
         let connections = cluster.membership.snapshot().members["a@h"].topologies.clone();
@@ -612,10 +614,12 @@ fn a_machine_loses_power() {
         );
         cluster.restart();
         cluster.list("a b");
-        cluster.observe("a", Liveness::Unanswered, None);
+        cluster.conclude("a", Unanswered);
+        cluster.answer_probes("b/1");
         cluster.wait(1);
         cluster.check("a:down b");
-        cluster.observe("a", Liveness::Alive, None);
+        assert_eq!(cluster.code("a"), Some(ReasonCode::Unreachable));
+        cluster.answer_probes("a/2");
         cluster.wait(1);
         cluster.check("a b");
     }
@@ -624,24 +628,271 @@ fn a_machine_loses_power() {
 #[test]
 fn only_the_daemon_of_a_node_is_killed() {
     for (connect, expected) in [(NONE, "a:down"), (Tcp, "a"), (Beam, "a")] {
-        let mut cluster = Scenario::with(connect, "a");
-        cluster.observe("a", Liveness::Alive, None);
-        cluster.observe("a", Liveness::Stopped, None);
+        let mut cluster = Scenario::with_detector(connect, false, "a/1");
+        cluster.conclude("a/1", Stopped);
         cluster.check(expected);
+        if connect == Beam {
+            // The new daemon answers before it has attached to its node.
+            cluster.answer_probes("a? a/1");
+            cluster.check_no_events();
+        }
     }
 }
 
 #[test]
 fn an_application_fails_its_check_or_drains() {
     for connect in [NONE, Tcp] {
-        let mut cluster = Scenario::with(connect, "a");
-        cluster.observe("a", Liveness::Alive, Some("its check fails"));
+        let mut cluster = Scenario::with_detector(connect, false, "a");
+        cluster.answer_probes("a#");
         cluster.check("a:down");
-        assert_eq!(cluster.events.last().unwrap().reason, Some("its check fails".into()));
-        cluster.observe("a!", Liveness::Alive, None);
+        assert_eq!(
+            cluster.events.last().unwrap().reason,
+            Some(ReasonCode::CheckFailed.because("its check fails"))
+        );
+        cluster.answer_probes("a!");
         cluster.wait(60);
         cluster.check("a:leaving");
-        cluster.observe("a", Liveness::Alive, None);
+        cluster.answer_probes("a");
+        cluster.check("a");
+    }
+}
+
+#[test]
+fn a_check_passes_only_with_peers() {
+    for has_heartbeats in [false, true] {
+        let mut cluster = Scenario::with_detector(Beam, has_heartbeats, "a/1");
+        cluster.crash("a");
+        cluster.answer_probes("a/1#");
+        if has_heartbeats {
+            cluster.beat("a/1#");
+        }
+        cluster.wait(4);
+        cluster.accept("a");
+        cluster.wait(10);
+        cluster.check("a:down");
+        assert_eq!(cluster.membership.snapshot().members["a@h"].topologies[0].connection.as_str(), "up");
+    }
+}
+
+#[test]
+fn draining_is_cancelled_while_a_node_is_not_ready() {
+    let mut cluster = Scenario::with_detector(NONE, false, "a");
+    cluster.list("a b?");
+    cluster.answer_probes("a! b!");
+    cluster.list("a? b?");
+    cluster.check("a:leaving b:leaving");
+    cluster.restart();
+    cluster.answer_probes("a b");
+    cluster.check("a:down b:discovered");
+}
+
+#[test]
+fn heartbeats_stop_and_the_node_still_answers() {
+    for connect in [NONE, Tcp, Beam] {
+        let mut cluster = Scenario::with_detector(connect, true, "a/1 b/1 c/1");
+        cluster.answer_probes("b/1!");
+        cluster.beat("");
+        cluster.wait(7_200);
+        cluster.check("a b:leaving c");
+        cluster.answer_probes("b/1");
+        assert_eq!(cluster.count(EventKind::NodeUpdated, "a"), 0);
+
+        // The hour starts when the answers end.
+        cluster.crash("c");
+        cluster.conclude("c/1", Unreachable);
+        cluster.wait(3_599);
+        cluster.check("a b c:down");
+        cluster.wait(1);
+        cluster.check("a b");
+
+        cluster.answer_probes("a/1$");
+        cluster.check("b");
+    }
+}
+
+#[test]
+fn a_listed_node_has_never_run() {
+    let mut cluster = Scenario::with_detector(NONE, false, "a");
+    cluster.list("a b");
+    cluster.check("a b:discovered");
+    cluster.conclude("b", Unanswered);
+    cluster.wait(7_200);
+    cluster.check("a b:discovered");
+    assert_eq!(cluster.code("b"), Some(ReasonCode::Unanswered));
+    cluster.use_detector(false);
+    cluster.check("a b");
+}
+
+#[test]
+fn all_machines_lose_power_and_one_returns() {
+    for (connect, has_heartbeats) in [(NONE, false), (NONE, true), (Beam, false), (Beam, true)] {
+        let mut cluster = Scenario::with_detector(connect, has_heartbeats, "a/1 b/1");
+        cluster.beat("");
+        cluster.restart();
+        cluster.check_no_events();
+        assert_eq!(cluster.membership.snapshot().confirmed_up().count(), 1, "only the local node counts");
+        cluster.answer_probes("b/1");
+        cluster.report_connection("b", Ok(()));
+        cluster.conclude("a", Unanswered);
+        cluster.check("a:down b");
+        assert_eq!(cluster.code("a"), Some(ReasonCode::Unanswered));
+        assert_eq!(cluster.membership.snapshot().confirmed_up().count(), 2);
+    }
+
+    // A node with libcluster has never answered, so it has until its heartbeat time-out.
+    let mut cluster = Scenario::with_heartbeats(NONE, "a");
+    cluster.use_detector(true);
+    cluster.conclude("a", Unanswered);
+    cluster.restart();
+    cluster.conclude("a", Unanswered);
+    cluster.listen();
+    cluster.wait(60);
+    cluster.check_no_events();
+}
+
+#[test]
+fn the_strategy_of_a_topology_is_replaced() {
+    // The new source lacks the dead node.
+    let mut cluster = Scenario::with_heartbeats(NONE, "a b");
+    cluster.beat("b");
+    cluster.wait(60);
+    cluster.replace_strategy(false);
+    cluster.list("b");
+    cluster.check("a:down b");
+    cluster.wait(10);
+    cluster.check("b");
+    assert_eq!(cluster.count(EventKind::NodeUp, "a"), 0);
+
+    for (before, after) in [(false, true), (true, false), (true, true), (false, false)] {
+        let mut cluster = Scenario::with_detector(NONE, before, "a/1 b/1");
+        cluster.conclude("a/1", Frozen);
+        cluster.replace_strategy(after);
+        if after {
+            cluster.listen();
+        } else {
+            cluster.list("a b");
+        }
+        cluster.wait(60);
+        cluster.check("a:down b");
+        assert_eq!((cluster.count(EventKind::NodeUp, "a"), cluster.count(EventKind::NodeDown, "b")), (0, 0));
+    }
+}
+
+#[test]
+fn a_listed_node_restarts_quickly() {
+    for has_heartbeats in [false, true] {
+        let mut cluster = Scenario::with_detector(NONE, has_heartbeats, "a/5");
+        // The last start has a clock that was set back.
+        for (number, start) in ["a/6", "a/2"].into_iter().enumerate() {
+            cluster.answer_probes(start);
+            cluster.wait(5);
+            if has_heartbeats {
+                cluster.beat(start);
+            }
+            cluster.check("a");
+            let counts = [EventKind::NodeDown, EventKind::NodeUp].map(|kind| cluster.count(kind, "a"));
+            assert_eq!(counts, [number + 1; 2]);
+        }
+        assert_eq!(cluster.events[0].reason.as_ref().unwrap().code(), Some(ReasonCode::Restarted));
+    }
+}
+
+#[test]
+fn two_starts_of_one_name_overlap() {
+    // The heartbeats show the later start first. It may have no failure detector.
+    let mut cluster = Scenario::with_detector(NONE, true, "a/1");
+    cluster.beat("a/2");
+    cluster.events.clear();
+    cluster.answer_probes("a/1$");
+    cluster.conclude("a/1", Stopped);
+    cluster.check_no_events();
+
+    // The heartbeats of the later start are lost.
+    let mut cluster = Scenario::with_detector(NONE, true, "a/1");
+    cluster.answer_probes("a/2");
+    cluster.events.clear();
+    cluster.beat("a/1!");
+    cluster.beat("");
+    cluster.leave("a/1");
+    cluster.check_no_events();
+    cluster.conclude("a/2", Unreachable);
+    cluster.check("a:down");
+}
+
+#[test]
+fn the_daemon_is_cut_off() {
+    let is_isolated = |cluster: &Scenario| cluster.membership.snapshot().is_isolated;
+    for (connect, has_heartbeats) in [(NONE, false), (NONE, true), (Beam, false), (Tcp, true)] {
+        let mut cluster = Scenario::with_detector(connect, has_heartbeats, "a/1 b/1");
+        cluster.beat("");
+        cluster.conclude("a/1", Unreachable);
+        assert!(!is_isolated(&cluster));
+        cluster.conclude("b/1", Unreachable);
+        assert!(is_isolated(&cluster) && cluster.events.last().unwrap().is_isolated);
+        cluster.crash("a b");
+        cluster.restart();
+        assert!(is_isolated(&cluster));
+        cluster.answer_probes("b/1");
+        assert!(!is_isolated(&cluster));
+
+        // The last peer leaves.
+        cluster.answer_probes("b/1$");
+        cluster.conclude("b/1", Stopped);
+        assert!(!is_isolated(&cluster));
+    }
+
+    let mut cluster = Scenario::with_heartbeats(NONE, "a b");
+    cluster.beat("");
+    cluster.wait(7_200);
+    cluster.check("");
+    assert!(is_isolated(&cluster), "the members have only expired");
+
+    let mut cluster = Scenario::with(Tcp, "a");
+    cluster.restart();
+    assert!(!is_isolated(&cluster), "the connection ended with the daemon");
+    cluster.wait(1);
+    cluster.crash("a");
+    assert!(is_isolated(&cluster));
+    cluster.list("");
+    assert!(!is_isolated(&cluster), "the source confirms that the node does not exist");
+}
+
+#[test]
+fn a_node_is_cut_off_for_2_s_in_each_5_s() {
+    let mut cluster = Scenario::with_detector(NONE, false, "a/1");
+    let mut states = String::new();
+    for _outage in 0..8 {
+        cluster.conclude("a/1", Unreachable);
+        cluster.check("a:down");
+        assert_eq!(cluster.code("a"), Some(ReasonCode::Unreachable));
+        cluster.wait(1);
+        cluster.answer_probes("a/1");
+        states += if cluster.members() == "a" { "U" } else { "d" };
+        cluster.wait(4);
+    }
+    // The member is up after the first outage, and 15 s after it answers again.
+    assert_eq!(states, "UdddUddd");
+    assert_eq!(cluster.events.iter().filter(|event| event.node.is_some()).count(), 5);
+    cluster.wait(1);
+    cluster.check("a");
+
+    // It is stable after 10 s, and a restart ends the damping immediately.
+    cluster.conclude("a/1", Unreachable);
+    cluster.answer_probes("a/1");
+    cluster.wait_ms(9_900);
+    cluster.check("a:down");
+    cluster.wait_ms(100);
+    cluster.check("a");
+    for start in ["a/2", "a/3"] {
+        cluster.conclude("a", Unreachable);
+        cluster.answer_probes(start);
+        cluster.check("a");
+    }
+
+    // Other conclusions are not damped.
+    for conclusion in [Stopped, Stopped, Frozen, Frozen] {
+        cluster.conclude("a/3", conclusion);
+        cluster.answer_probes("a/3");
         cluster.check("a");
     }
 }

@@ -133,13 +133,14 @@ impl World {
         let now = self.now();
         match op {
             Op::Small(name) => {
-                let spec = TopologySpec {
-                    name: topology(name),
-                    connector: None,
-                    prune: PrunePolicy::default(),
-                    members_max: 3,
-                };
-                self.membership.add_topology(spec, now);
+                self.membership
+                    .add_topology(TopologySpec { members_max: 3, ..TopologySpec::new(topology(name)) }, now);
+            }
+            Op::Heartbeats(name, has_heartbeats) => {
+                if let Some(old) = self.membership.topologies.get(*name).map(|it| it.spec().clone()) {
+                    self.membership
+                        .change_topology(TopologySpec { has_heartbeats: *has_heartbeats, ..old }, now);
+                }
             }
             Op::Topology(name, connector, prune) => {
                 let spec = self.spec(name, *connector, *prune);
@@ -208,7 +209,7 @@ impl World {
         let is_there = |name: &&TopologyName| !without.contains(&name.as_str());
         let names: Vec<_> = before.topologies.keys().filter(is_there).cloned().collect();
         for name in &names {
-            membership.add_topology(before.topologies[name].spec.clone(), now);
+            membership.add_topology(before.topologies[name].spec().clone(), now);
         }
         membership.set_presence(before.absence.clone().map_or(Ok(()), Err), now);
         membership.set_local(before.local.clone().unwrap(), now);
@@ -235,7 +236,7 @@ impl World {
         if let Some(id) = connector.filter(|id| !self.membership.connectors[id].is_running) {
             self.input(id, ConnectorInput::Started);
         }
-        TopologySpec { name: topology(name), connector, prune, members_max: MEMBERS_MAX }
+        TopologySpec { connector, prune, members_max: MEMBERS_MAX, ..TopologySpec::new(topology(name)) }
     }
 
     fn write_unmanaged(&mut self, name: &str) {
@@ -522,7 +523,7 @@ impl World {
                 let is_kept = self.membership.connectors[&connector].unmanaged().contains(&node);
                 assert!(!is_kept, "{node} is disconnected although it is unmanaged");
                 let reports = |topology: &super::super::Topology| {
-                    topology.spec.connector == Some(connector) && topology.get(&node).is_some()
+                    topology.spec().connector == Some(connector) && topology.get(&node).is_some()
                 };
                 let is_reported = self.membership.topologies.values().any(reports);
                 assert!(!is_reported || Some(connector) == TCP, "{node} is reported, but is disconnected");

@@ -119,6 +119,11 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
         "1 if the local node is up; absent if its name is not known.",
         is_up,
     );
+    metrics.gauge(
+        "cluster_isolated",
+        "1 if other members answered before, none does now, and the last one did not leave.",
+        [([], flag(snapshot.is_isolated))],
+    );
     let revision = float(backend.log().revision());
     metrics.gauge(
         "cluster_revision",

@@ -91,6 +91,8 @@ fn hash_is_the_sha256_of_the_names_that_are_up() {
             since: at(0),
             reason: None,
             removed_at: None,
+            readiness: cluster_core::Readiness::Ready,
+            silent: false,
         };
         cluster_core::Member { topologies: [reported].into(), ..bare_member(name, state) }
     };

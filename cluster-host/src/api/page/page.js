@@ -94,6 +94,7 @@ function tick(element) {
 // State
 
 const members = new Map();
+let isIsolated = false;
 let topologies = [];
 let hasTopologies = false; // whether they were received since the page last connected
 let events = [];          // newest last
@@ -117,6 +118,7 @@ function draw() {
 function apply(event) {
 	cursor = event.cursor;
 	revision = event.revision;
+	isIsolated = event.isolated === true;
 	asOf = Date.now();
 	if (event.type === 'resync') {
 		if (!received) loadHistory(event);
@@ -238,7 +240,7 @@ function summaryOf(notUp) {
 	const unhealthy = topologies.filter(({ health }) => !HEALTHY.includes(health));
 	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
 	const withMissing = topologies.filter((topology) => missingOf(topology).length > 0);
-	const problems = [];
+	const problems = isIsolated ? ['Isolated: no other member answers, so this machine may be cut off'] : [];
 	if (notUp.length) problems.push(`${num(notUp.length)} of ${count(members.size, 'member')} not up: ${few(notUp, 3)}`);
 	if (unhealthy.length) {
 		const others = unhealthy.length > 1 ? ` and ${unhealthy.length - 1} more` : '';

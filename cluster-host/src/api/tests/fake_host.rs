@@ -44,6 +44,8 @@ pub(crate) fn member(name: &str) -> Member {
         since: at(1_000),
         reason: reason.map(Into::into),
         removed_at: None,
+        readiness: cluster_core::Readiness::Ready,
+        silent: false,
     };
     Member {
         name: name.parse().unwrap(),
@@ -59,6 +61,7 @@ pub(crate) fn member(name: &str) -> Member {
         .into(),
         since: at(1_234),
         reason: Some("connection lost: \"peer\" reset".into()),
+        evidence: cluster_core::SavedEvidence::default(),
     }
 }
 
@@ -74,6 +77,7 @@ pub(crate) fn bare_member(name: &str, state: MemberState) -> Member {
         topologies: [].into(),
         since: at(0),
         reason: None,
+        evidence: cluster_core::SavedEvidence::default(),
     }
 }
 
@@ -92,6 +96,7 @@ pub(crate) fn event(revision: u64, kind: EventKind, member: Option<Member>) -> E
         status: None,
         reason: None,
         at: at(revision),
+        is_isolated: false,
     }
 }
 
@@ -180,6 +185,7 @@ pub(crate) fn explanation(name: &str) -> Explanation {
             retained_reason: Some("it would cost others".into()),
         }],
         failure_detector: None,
+        damped_until: None,
     }
 }
 

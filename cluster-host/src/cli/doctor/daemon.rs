@@ -222,7 +222,8 @@ impl DaemonState {
         Check::pass("daemon", format!("it responds at {address} and runs the current configuration"))
     }
 
-    /// Returns one check for each result of the failure detector, with the members that have it.
+    /// Returns one check for each result of the failure detector, with the members that have it, and one if the
+    /// daemon is isolated.
     fn check_failure_detector(&self) -> Vec<Check> {
         const NAME: &str = "failure detector";
         let mut groups: BTreeMap<&str, (Liveness, Vec<&str>)> = BTreeMap::new();
@@ -245,7 +246,14 @@ impl DaemonState {
             let fix = reason.help().unwrap_or("start the machine and its daemon, or repair the network");
             if liveness.is_dead() { Check::fail(NAME, details, fix) } else { Check::warn(NAME, details, fix) }
         };
-        groups.into_values().map(check).collect()
+        let isolated = self.members.isolated.then(|| {
+            Check::warn(
+                "isolated",
+                "no other member answers",
+                "check the network of this machine, unless it is the last survivor",
+            )
+        });
+        isolated.into_iter().chain(groups.into_values().map(check)).collect()
     }
 
     /// Checks that the local node is up.

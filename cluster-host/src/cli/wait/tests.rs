@@ -57,6 +57,8 @@ fn connected(name: &str, topology: &str, connection: ConnectionState) -> Member 
         since: at(0),
         reason: None,
         removed_at: None,
+        readiness: cluster_core::Readiness::Ready,
+        silent: false,
     };
     Member { topologies: [reported].into(), ..bare_member(name, MemberState::Up) }
 }

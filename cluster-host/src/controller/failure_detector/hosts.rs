@@ -34,7 +34,8 @@ impl Hosts {
         self.members.iter().map(|(name, entry)| (name, entry.resolved.as_slice()))
     }
 
-    /// Adds or updates a member. Returns its addresses so far, if its hosts have changed.
+    /// Adds or updates a member. Returns its addresses so far, if its hosts have changed and it has any. The
+    /// first probe decides about a saved member, so it must not begin before the lookup has ended.
     pub(super) fn set(&mut self, member: &Member) -> Option<Vec<IpAddr>> {
         let mut hosts = Vec::new();
         let candidates = member.addresses.iter().map(String::as_str).take(ADDRESSES_MAX - 1);
@@ -51,7 +52,7 @@ impl Hosts {
         entry.hosts = hosts;
         let resolved = entry.resolved.clone();
         self.resolve(&member.name);
-        Some(resolved)
+        (!resolved.is_empty()).then_some(resolved)
     }
 
     pub(super) fn remove(&mut self, name: &NodeName) {
@@ -69,7 +70,7 @@ impl Hosts {
         }
     }
 
-    /// Waits for the next lookup that finds addresses. It is cancel safe.
+    /// Waits for the next lookup. If that finds nothing, the earlier addresses stay. It is cancel safe.
     pub(super) async fn next(&mut self) -> (NodeName, Vec<IpAddr>) {
         loop {
             while self.lookups.len() < LOOKUPS_MAX
@@ -83,10 +84,11 @@ impl Hosts {
             if let Ok((name, found)) = joined
                 && let Some(entry) = self.members.get_mut(&name)
                 && entry.hosts == found.hosts
-                && !found.resolved.is_empty()
             {
-                entry.resolved.clone_from(&found.resolved);
-                return (name, found.resolved);
+                if !found.resolved.is_empty() {
+                    entry.resolved = found.resolved;
+                }
+                return (name, entry.resolved.clone());
             }
         }
     }

@@ -110,7 +110,9 @@ impl FailureDetector {
                 local,
                 now,
             ));
-            self.hosts.iter().for_each(|(name, hosts)| detector.set_member(name, hosts, now));
+            // A member without addresses follows with its next lookup.
+            let resolved = self.hosts.iter().filter(|(_, hosts)| !hosts.is_empty());
+            resolved.for_each(|(name, hosts)| detector.set_member(name, hosts, now));
         }
         self.flush();
     }

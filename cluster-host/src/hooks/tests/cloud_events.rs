@@ -130,6 +130,7 @@ fn resync_with_all_members() {
                 "complete": true,
                 "cursor": "0192a5c7d1e8f402:9",
                 "epoch": "0192a5c7d1e8f402",
+                "isolated": false,
                 "members": [
                   {
                     "addresses": [],

@@ -42,6 +42,8 @@ fn check_at(
             since: at(0),
             reason: None,
             removed_at: None,
+            readiness: cluster_core::Readiness::Ready,
+            silent: false,
         };
         let name = format!("{}@h", member.trim_end_matches(['-', '?']));
         Member { topologies: [reported].into(), ..bare_member(&name, state) }

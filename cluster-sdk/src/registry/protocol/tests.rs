@@ -7,7 +7,7 @@ use std::{
 
 use cluster_core::{
     Event, EventKind, Membership, Node, Now, TopologyName,
-    membership::{MembershipOptions, PrunePolicy, TopologySpec},
+    membership::{MembershipOptions, TopologySpec},
 };
 
 use super::*;
@@ -75,8 +75,10 @@ impl World {
     fn start(&mut self, index: usize) {
         let options = MembershipOptions { local: Some(node(index)), ..MembershipOptions::default() };
         let mut membership = Membership::new(options, self.now);
-        let (name, prune) = (Self::topology(), PrunePolicy::default());
-        membership.add_topology(TopologySpec { name, connector: None, prune, members_max: 1_000 }, self.now);
+        membership.add_topology(
+            TopologySpec { has_heartbeats: true, ..TopologySpec::new(Self::topology()) },
+            self.now,
+        );
         membership.strategy_started(&Self::topology(), self.now);
         let mut protocol = Protocol::new(INTERVAL, self.now.instant);
         let local = node(index).with_incarnation(self.now.wall.elapsed_millis());
@@ -369,29 +371,9 @@ fn a_new_name_replaces_the_old_one() {
     assert_eq!(protocol.poll_operation(now), Some(StoreOperation::Withdraw(node(1), LEFT_TTL)));
     protocol.handle_withdrawn();
     assert_eq!(protocol.poll_operation(now), Some(StoreOperation::Announce(node(2), INTERVAL * 2)));
-    // A node that is not part of the cluster is neither announced nor withdrawn.
+    protocol.handle_announced(node(2), now, 1.0);
+    // A node that is not part of the cluster is not announced, and is withdrawn only if the daemon leaves.
     protocol.handle_local(None, now);
-    assert_eq!((protocol.poll_operation(now), protocol.leave()), (None, None));
-}
-
-/// `libcluster_postgres` connects a node only when its heartbeat arrives.
-#[test]
-fn a_lost_node_is_reported_again_only_if_it_answers() {
-    for is_running in [true, false] {
-        let mut world = World::new(3);
-        world.until(World::all_up);
-        world.peers[1].is_running = is_running;
-        let (lost_at, solicited) = (world.now, BTreeSet::from([node(1).name().to_string()]));
-        world.peers[0].protocol.handle_solicited(solicited, lost_at.instant);
-        world.run(INTERVAL * 3);
-        let explanation = world.peers[0].membership.explain(node(1).name(), world.now).unwrap();
-        assert_eq!(explanation.reported_by[0].renewed_at > lost_at.wall, is_running);
-
-        let entries =
-            |world: &World| world.store.values().map(|(entry, _)| entry.clone()).collect::<Vec<_>>();
-        let before = entries(&world);
-        world.run(INTERVAL * 3);
-        assert_eq!(entries(&world), before, "requests and answers end");
-        assert_eq!(world.events(EventKind::NodeUpdated), 0, "members do not show them");
-    }
+    let withdrawal = StoreOperation::Withdraw(node(2), LEFT_TTL);
+    assert_eq!((protocol.poll_operation(now), protocol.leave()), (None, Some(withdrawal)));
 }

@@ -33,6 +33,11 @@ impl Queue {
         self.0.first_key_value().map(|(due, _)| *due)
     }
 
+    /// Returns all names, the one that is due first at the beginning.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &NodeName> {
+        self.0.values().flatten()
+    }
+
     /// Returns the name that has been due longest.
     pub(crate) fn oldest(&self, now: Instant) -> Option<&NodeName> {
         self.0.range(..=now).next()?.1.first()

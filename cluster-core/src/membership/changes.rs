@@ -1,0 +1,241 @@
+//! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{
+    Membership,
+    cause::Cause,
+    decision::{Decision, decide},
+    evidence::{Claim, Evidence, Probe},
+    record::Record,
+};
+use crate::{
+    connections::{ConnectorId, Demand, Recovery, Wanted},
+    discovery::Status,
+    event::{Event, EventKind},
+    member::{Member, MemberState},
+    name::NodeName,
+    node::Node,
+    observation::Observation,
+    reason::{Reason, ReasonCode},
+    time::Now,
+};
+
+/// Context of an event: the node, and why and when it changed.
+#[derive(Debug, Clone, Copy)]
+struct Change<'a> {
+    node: &'a NodeName,
+    cause: &'a Cause,
+    now: Now,
+}
+
+impl Membership {
+    /// Updates the connections and the member of a node after a change in a topology.
+    pub(super) fn update(&mut self, node: &NodeName, recovery: Recovery, cause: &Cause, now: Now) {
+        self.update_with(Change { node, cause, now }, recovery, None);
+    }
+
+    /// Does the same for a result of the failure detector.
+    pub(super) fn observe(&mut self, node: &NodeName, observation: Observation, now: Now) {
+        self.update_with(Change { node, cause: &Cause::default(), now }, Recovery::None, Some(observation));
+    }
+
+    fn update_with(&mut self, change: Change<'_>, recovery: Recovery, observation: Option<Observation>) {
+        let Change { node, cause, now } = change;
+        let recovery = self.update_record(node, observation, now).max(recovery);
+        if !self.connectors.is_empty() {
+            let decision = self.evidence(node).as_ref().map(decide);
+            for id in Vec::from_iter(self.connectors.keys().copied()) {
+                let demand = self.demand(id, node, decision.as_ref(), recovery);
+                if let Some(connector) = self.connectors.get_mut(&id) {
+                    connector.handle_demand(node, demand, now);
+                }
+            }
+        }
+        self.refresh(node, &Cause { has_restarted: recovery == Recovery::Started, ..cause.clone() }, now);
+    }
+
+    /// Updates the record of a node. Returns how the node has recovered, according to the record.
+    fn update_record(&mut self, name: &NodeName, observation: Option<Observation>, now: Now) -> Recovery {
+        let mut record = self.records.remove(name).unwrap_or_default();
+        self.releases.reschedule(name, record.poll_timeout(), None);
+        let is_watched = self.reports(name).any(|(topology, _)| topology.spec().uses_failure_detector);
+        let heartbeats = self.reports(name).map(|(_, reported)| reported).filter(|it| it.is_heartbeat());
+        let has_heartbeats = heartbeats.clone().next().is_some();
+        if !is_watched && !has_heartbeats {
+            return Recovery::None;
+        }
+        let (incarnation, was_impaired) = (record.incarnation(), is_impaired(&record));
+        record.handle_timeout(now.instant);
+        match observation {
+            _ if !is_watched => record.unwatch(),
+            Some(observation) => record.handle_observation(observation, now),
+            None => {}
+        }
+        if !has_heartbeats {
+            record.drop_heartbeats();
+        }
+        let current = heartbeats.filter(|it| it.status() == Status::Confirmed).map(|it| it.node());
+        // Of equal incarnations, the first topology by name takes precedence.
+        record.describe(current.min_by_key(|node| std::cmp::Reverse(node.incarnation())));
+        let recovery = match incarnation.zip(record.incarnation()) {
+            Some((old, new)) if old != new => Recovery::Started,
+            _ if was_impaired && !is_impaired(&record) => Recovery::Ready,
+            _ => Recovery::None,
+        };
+        self.releases.reschedule(name, None, record.poll_timeout());
+        self.records.insert(name.clone(), record);
+        recovery
+    }
+
+    /// Returns what the topologies of a connector want of the connection to a node.
+    fn demand(
+        &self,
+        connector: ConnectorId,
+        node: &NodeName,
+        decision: Option<&Decision>,
+        recovery: Recovery,
+    ) -> Demand {
+        let mut demand = Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery };
+        let mut addresses = Vec::new();
+        let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
+        for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec().connector == Some(connector))
+        {
+            demand.wanted = demand.wanted.max(decided.dial);
+            demand.lease = demand.lease.max(reported.node().lease());
+            for address in reported.node().addresses() {
+                if !addresses.iter().any(|known| known == address) {
+                    addresses.push(address.to_owned());
+                }
+            }
+        }
+        Demand { addresses: addresses.into(), ..demand }
+    }
+
+    /// Updates the member of a node and the time of its removal, and adds the events for what has changed.
+    pub(super) fn refresh(&mut self, node: &NodeName, cause: &Cause, now: Now) {
+        let evidence = self.evidence(node);
+        let decision = evidence.as_ref().map(decide);
+        let is_unmonitored =
+            evidence.zip(decision.as_ref()).is_some_and(|(it, decision)| needs_heartbeats(&it, decision));
+        set(&mut self.overview.unmonitored, node, is_unmonitored);
+        if decision.as_ref().is_some_and(|decision| decision.is_unconfirmed) {
+            self.overview.unconfirmed.insert(node.clone());
+        } else {
+            self.overview.unconfirmed.remove(node);
+        }
+        let has_expired = cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired);
+        self.overview.isolation.set(node, decision.as_ref().and_then(|it| it.contact), has_expired);
+        let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
+        let mut is_removed = false;
+        for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {
+            topology.set_removal(node, decided.removed_at);
+            is_removed |=
+                topology.is_running() && decided.removed_at.is_some_and(|at| at.instant <= now.instant);
+        }
+        let member = match &self.local {
+            Some(local) if local.name() == node => Some(self.local_member(local, now.wall)),
+            _ => decision.map(|decision| self.member(node, decision, now.wall)),
+        };
+        // The removal follows in the same step, so an update would be out of date immediately.
+        let old = self.members.get(node);
+        if !(is_removed && old.zip(member.as_ref()).is_some_and(|(old, new)| old.is_up() == new.is_up())) {
+            self.emit_changes(member, Change { node, cause, now });
+        }
+    }
+
+    /// Rule 7.
+    fn emit_changes(&mut self, new: Option<Member>, change: Change<'_>) {
+        let Change { node, cause, now } = change;
+        let old = self.members.get(node).cloned();
+        let was_up = old.as_deref().is_some_and(Member::is_up);
+        match (old, new) {
+            (None, None) => {}
+            (None, Some(new)) => {
+                let discovered = Member { state: MemberState::Discovered, reason: None, ..new.clone() };
+                self.emit(EventKind::NodeDiscovered, Some(discovered), change);
+                if new.is_up() {
+                    self.emit(EventKind::NodeUp, Some(new), change);
+                } else if new.state != MemberState::Discovered || new.reason.is_some() {
+                    self.emit(EventKind::NodeUpdated, Some(new), change);
+                }
+            }
+            (Some(old), None) => {
+                if was_up {
+                    let down = Member::down(&old, cause.reason.clone(), now.wall);
+                    self.emit(EventKind::NodeDown, Some(down), change);
+                }
+                self.emit(EventKind::NodeLeft, None, change);
+            }
+            (Some(old), Some(new)) => {
+                // A connection ends when its node restarts. Without a connection, only the incarnation shows
+                // the restart.
+                let is_next_start =
+                    cause.has_restarted && old.incarnation != new.incarnation && !new.has_connector();
+                if is_next_start && was_up && new.is_up() {
+                    let reason = Some(ReasonCode::Restarted.because("the node has started again"));
+                    self.emit(EventKind::NodeDown, Some(Member::down(&old, reason, now.wall)), change);
+                    self.emit(EventKind::NodeUp, Some(Member { since: now.wall, ..new }), change);
+                    return;
+                }
+                let kind = match (was_up, new.is_up()) {
+                    (false, true) => EventKind::NodeUp,
+                    (true, false) => EventKind::NodeDown,
+                    _ if cause.has_failed => EventKind::ConnectFailed,
+                    _ if *old != new => EventKind::NodeUpdated,
+                    _ => return,
+                };
+                self.emit(kind, Some(new), change);
+            }
+        }
+    }
+
+    fn emit(&mut self, kind: EventKind, member: Option<Member>, change: Change<'_>) {
+        let Change { node, cause, now } = change;
+        self.revision = self.revision.saturating_add(1);
+        let member = member.map(Arc::new);
+        match &member {
+            Some(member) => self.members.insert(node.clone(), Arc::clone(member)),
+            None => self.members.remove(node),
+        };
+        let own_reason = || member.as_ref().and_then(|member| member.reason.clone());
+        self.events.push(Event {
+            revision: self.revision,
+            kind,
+            node: Some(node.clone()),
+            topology: cause.topology.clone(),
+            status: None,
+            reason: cause.reason.clone().or_else(own_reason),
+            member,
+            is_isolated: self.overview.isolation.is_isolated(),
+            at: now.wall,
+        });
+    }
+}
+
+/// Whether the record gives a reason to expect that an attempt to connect fails.
+fn is_impaired(record: &Record) -> bool {
+    matches!(record.probe(), Probe::Unanswered | Probe::Lapsed | Probe::Dead { .. })
+        || !record.description().is_none_or(Node::serves)
+}
+
+/// Whether only its heartbeats can show that a member dies.
+///
+/// A member that never answered counts even while it is down. Otherwise, the first node that reports it would
+/// make its heartbeats rare, and so prolong the time-out at the other nodes.
+fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
+    evidence.sources.iter().any(|source| source.claim == Claim::Heartbeat)
+        && match evidence.probe {
+            Probe::Unwatched | Probe::Unanswered => true,
+            Probe::Lapsed | Probe::Dead { .. } => decision.state == MemberState::Up,
+            Probe::Pending | Probe::Alive { .. } => false,
+        }
+}
+
+fn set(names: &mut BTreeSet<NodeName>, name: &NodeName, is_in: bool) {
+    if !is_in {
+        names.remove(name);
+    } else if !names.contains(name) {
+        names.insert(name.clone());
+    }
+}

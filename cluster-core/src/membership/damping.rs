@@ -1,0 +1,71 @@
+//! Flap damping for the failure detector (rule 9): a member that is unreachable repeatedly stays down.
+
+use std::time::{Duration, Instant};
+
+use crate::{connections::STABLE_AFTER, time::later};
+
+/// A second loss within this time is a flap.
+const FLAP_WINDOW: Duration = Duration::from_mins(1);
+/// Longest time from the first answer of a damped member to its release. Without this limit, a network that
+/// flaps for all members would keep the complete cluster down.
+const DAMPED_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Damping {
+    /// Time when the member last became unreachable.
+    lost_at: Option<Instant>,
+    state: State,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum State {
+    /// A flap leads to `Unreachable`.
+    #[default]
+    Off,
+    /// An answer leads to `Answering`. After the `limit` or a long outage, it leads to `Off`.
+    Unreachable { limit: Option<Instant> },
+    /// A loss leads to `Unreachable`, and the time `until` to `Off`.
+    Answering { until: Instant, limit: Instant },
+}
+
+impl Damping {
+    /// Handles a member that answered, and is unreachable now.
+    pub(super) fn handle_loss(&mut self, now: Instant) {
+        self.state = match self.state {
+            State::Answering { limit, .. } => State::Unreachable { limit: Some(limit) },
+            _ if self.is_recent(now) => State::Unreachable { limit: None },
+            _ => State::Off,
+        };
+        self.lost_at = Some(now);
+    }
+
+    pub(super) fn handle_answer(&mut self, now: Instant) {
+        if let State::Unreachable { limit } = self.state {
+            let limit = limit.unwrap_or_else(|| later(now, DAMPED_MAX));
+            let until = later(now, STABLE_AFTER).min(limit);
+            let is_damped = self.is_recent(now) && now < until;
+            self.state = if is_damped { State::Answering { until, limit } } else { State::Off };
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        if self.poll_timeout().is_some_and(|until| until <= now) {
+            self.state = State::Off;
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        match self.state {
+            State::Answering { until, .. } => Some(until),
+            State::Off | State::Unreachable { .. } => None,
+        }
+    }
+
+    pub(super) fn is_damped(&self) -> bool {
+        !matches!(self.state, State::Off)
+    }
+
+    fn is_recent(&self, now: Instant) -> bool {
+        self.lost_at.is_some_and(|at| now <= later(at, FLAP_WINDOW))
+    }
+}

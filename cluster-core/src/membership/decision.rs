@@ -1,0 +1,281 @@
+//! The rules of `docs/reference/membership.md`, as one pure function.
+//!
+//! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them live. The node
+//! decides whether it serves.
+
+use super::evidence::{Claim, ConnectionEvidence, Evidence, Probe, Source};
+use crate::{
+    connections::{Reachability, Wanted},
+    discovery::{Absence, FORGET_AFTER, Status},
+    member::MemberState,
+    node::Readiness,
+    observation::Liveness,
+    reason::{Reason, ReasonCode},
+    time::Now,
+};
+
+/// Everything that follows from the evidence about a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Decision {
+    pub(super) state: MemberState,
+    /// Why the member is not up. It is `None` before the first probe or attempt has ended.
+    pub(super) reason: Option<Reason>,
+    /// Conclusion of the failure detector, if it keeps the member from being up.
+    pub(super) conclusion: Option<Liveness>,
+    /// Whether the member is up only because it was up before, and its evidence is still awaited.
+    pub(super) is_unconfirmed: bool,
+    pub(super) contact: Option<Contact>,
+    /// One entry for each source of the evidence.
+    pub(super) sources: Vec<SourceDecision>,
+}
+
+/// Decision for one topology of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SourceDecision {
+    /// Whether the connector of the topology may dial the member.
+    pub(super) dial: Wanted,
+    pub(super) removed_at: Option<Now>,
+    /// Whether the missing heartbeats count against the member.
+    pub(super) is_silent: bool,
+    /// Why the connection is not up, or why the source does not support the member.
+    pub(super) reason: Option<Reason>,
+}
+
+/// Whether the daemon reaches a member. A member that has left, or that was never reached, has neither value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Contact {
+    /// The member answers, or may still answer.
+    Reached,
+    /// The member has stopped answering, without leaving.
+    Lost,
+}
+
+/// Support for the assumption that a member lives. The strongest variant is last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Life {
+    Unsupported,
+    /// Evidence may arrive soon. Until then, the member keeps its state.
+    Awaited,
+    Supported,
+}
+
+/// Applies the rules to the evidence about a member.
+pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
+    let sources: Vec<_> = evidence.sources.iter().map(|source| decide_source(evidence, source)).collect();
+    let conclusion = conclusion(evidence);
+    let of_sources = sources.iter().find_map(|source| source.reason.clone());
+    let (state, reason) = state(evidence, conclusion, of_sources);
+    let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
+    let contact = contact(evidence, conclusion);
+    Decision { state, reason, conclusion, is_unconfirmed, contact, sources }
+}
+
+/// Rule 4. The first line that applies decides.
+fn state(
+    evidence: &Evidence<'_>,
+    conclusion: Option<Liveness>,
+    of_sources: Option<Reason>,
+) -> (MemberState, Option<Reason>) {
+    let Evidence { sources, description, probe, previous, .. } = evidence;
+    let not_up = if evidence.has_been_up { MemberState::Down } else { MemberState::Discovered };
+    let life = sources.iter().map(|source| life(evidence, source)).max().unwrap_or(Life::Unsupported);
+    let has_connector = sources.iter().any(|source| source.connection.is_some());
+    let failure = sources.iter().find_map(|source| source.service.failure).or(description.failure);
+    let has_left = description.readiness == Readiness::Left;
+    let left = || Some(ReasonCode::Left.because("the node left"));
+    match (conclusion, failure) {
+        _ if is_terminating(evidence) => (
+            MemberState::Leaving,
+            Some(ReasonCode::Terminating.because("its source reports that it will end")),
+        ),
+        (Some(_), _) if has_left => (not_up, left()),
+        (Some(conclusion), _) if !probe.answers() => (not_up, conclusion_reason(*probe, conclusion)),
+        _ if life == Life::Unsupported => (not_up, of_sources),
+        _ if has_left => (MemberState::Leaving, left()),
+        _ if life == Life::Awaited && !has_connector && previous.0 != MemberState::Up => {
+            (previous.0, previous.1.cloned())
+        }
+        (_, Some(failure)) => (not_up, Some(ReasonCode::CheckFailed.because(failure))),
+        _ if description.readiness == Readiness::Leaving => {
+            (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
+        }
+        (Some(conclusion), _) => (not_up, conclusion_reason(*probe, conclusion)),
+        _ if has_connector && sources.iter().any(|source| is_connection_up(evidence, source)) => {
+            (MemberState::Up, None)
+        }
+        _ if !has_connector && sources.iter().any(|source| is_ready_and_alive(evidence, source)) => {
+            (MemberState::Up, None)
+        }
+        _ => (not_up, of_sources),
+    }
+}
+
+/// Rule 9: returns the conclusion of the failure detector, if it applies.
+fn conclusion(evidence: &Evidence<'_>) -> Option<Liveness> {
+    match evidence.probe {
+        // A connection outlasts a restart of the daemon.
+        Probe::Dead { conclusion: Liveness::Stopped, .. }
+            if evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
+        {
+            None
+        }
+        Probe::Dead { conclusion, .. } => Some(conclusion),
+        Probe::Alive { is_damped: true } => Some(Liveness::Unreachable),
+        _ => None,
+    }
+}
+
+/// A damped member has one reason, whether it answers or not. So its flaps cause no events.
+fn conclusion_reason(probe: Probe, conclusion: Liveness) -> Option<Reason> {
+    if matches!(probe, Probe::Alive { is_damped: true } | Probe::Dead { is_damped: true, .. }) {
+        let reason = "the failure detector could not reach its machine more than once within a minute";
+        let help = "check its network; it is up again when it has answered for 10 s";
+        return Some(ReasonCode::Unreachable.because(reason).with_help(help));
+    }
+    conclusion.reason()
+}
+
+/// Returns how far the failure detector, a source and its connection support that the member lives.
+fn life(evidence: &Evidence<'_>, source: &Source<'_>) -> Life {
+    if evidence.probe.answers() || connection(evidence, source).is_some_and(|it| !it.is_restored) {
+        return Life::Supported;
+    }
+    match (source.claim, source.status.absence(), evidence.probe) {
+        (Claim::Listed | Claim::Heartbeat, None, _) => Life::Supported,
+        _ if connection(evidence, source).is_some() => Life::Awaited,
+        (_, Some(Absence::Silent), _) => Life::Unsupported,
+        (_, _, Probe::Pending) => Life::Awaited,
+        (Claim::Exists, ..) | (Claim::Heartbeat, _, Probe::Lapsed) => Life::Unsupported,
+        (Claim::Listed | Claim::Heartbeat, ..) => Life::Awaited,
+    }
+}
+
+/// Returns the connection of a source, if it exists. A restored one counts until its node misses a probe.
+fn connection<'a>(evidence: &Evidence<'_>, source: &Source<'a>) -> Option<ConnectionEvidence<'a>> {
+    let existing = source.connection.filter(|it| it.reachability == Reachability::Up);
+    existing.filter(|it| !(it.is_restored && evidence.probe == Probe::Lapsed))
+}
+
+fn is_connection_up(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
+    connection(evidence, source).is_some_and(|it| it.reason.is_none())
+}
+
+fn is_ready_and_alive(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
+    let is_ready = [source.service, evidence.description].iter().all(|it| it.readiness == Readiness::Ready);
+    is_ready
+        && match life(evidence, source) {
+            Life::Supported => true,
+            Life::Awaited => evidence.previous.0 == MemberState::Up,
+            Life::Unsupported => false,
+        }
+}
+
+fn is_terminating(evidence: &Evidence<'_>) -> bool {
+    evidence.sources.iter().any(|source| source.service.readiness >= Readiness::Leaving)
+}
+
+/// Whether the member sends answers or heartbeats now.
+fn is_sending(evidence: &Evidence<'_>) -> bool {
+    let has_heartbeats = |it: &Source<'_>| it.claim == Claim::Heartbeat && it.status == Status::Confirmed;
+    evidence.probe.answers() || evidence.sources.iter().any(has_heartbeats)
+}
+
+/// Whether the evidence for the state `up` has arrived. The saved answer of a list is as good as a new one.
+fn is_confirmed(evidence: &Evidence<'_>) -> bool {
+    let has_connector = evidence.sources.iter().any(|source| source.connection.is_some());
+    evidence.sources.iter().any(|source| match source.connection {
+        Some(_) => connection(evidence, source).is_some_and(|it| !it.is_restored),
+        None => {
+            !has_connector && (source.claim == Claim::Listed || life(evidence, source) == Life::Supported)
+        }
+    })
+}
+
+fn contact(evidence: &Evidence<'_>, conclusion: Option<Liveness>) -> Option<Contact> {
+    let of_source = |source: &Source<'_>| match (source.connection.map(|it| it.reachability), source.claim) {
+        _ if connection(evidence, source).is_some() => Some(Contact::Reached),
+        (None, Claim::Listed) => None,
+        _ if !evidence.has_been_up => None,
+        (Some(Reachability::Down { .. }), _) => Some(Contact::Lost),
+        _ if life(evidence, source) == Life::Unsupported => Some(Contact::Lost),
+        _ => (dial(evidence, source) != Wanted::Keep).then_some(Contact::Reached),
+    };
+    let mut of_sources = evidence.sources.iter().filter_map(of_source);
+    match conclusion {
+        _ if is_terminating(evidence) || evidence.description.readiness == Readiness::Left => None,
+        Some(_) => Some(Contact::Lost),
+        None if is_sending(evidence) || of_sources.clone().any(|it| it == Contact::Reached) => {
+            Some(Contact::Reached)
+        }
+        None => of_sources.next(),
+    }
+}
+
+fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision {
+    let (life, removed_at) = (life(evidence, source), removed_at(evidence, source));
+    let absence = source.status.absence().filter(|absence| match absence {
+        Absence::Missing { .. } => true,
+        Absence::Silent => !evidence.probe.answers() && !is_connected(evidence),
+        // A restart or a reload of the daemon must not cause events.
+        Absence::Restored | Absence::Replaced => false,
+    });
+    let not_ready = match (source.service.readiness, evidence.description.readiness) {
+        _ if source.connection.is_some() => None,
+        (Readiness::NotReady, _) => Some("its source reports it as not ready"),
+        (_, Readiness::NotReady) if life != Life::Unsupported => Some("its daemon reports it as not ready"),
+        _ => None,
+    };
+    let unanswered = matches!(evidence.probe, Probe::Unanswered | Probe::Lapsed) && life == Life::Unsupported;
+    let reason = (source.connection.and_then(|it| it.reason.cloned()))
+        .or_else(|| absence.map(|absence| absence.reason(&source.prune, removed_at.is_some())))
+        .or_else(|| not_ready.map(|reason| ReasonCode::NotReady.because(reason)))
+        .or_else(|| Liveness::Unanswered.reason().filter(|_| unanswered));
+    let is_silent = absence == Some(Absence::Silent);
+    SourceDecision { dial: dial(evidence, source), removed_at, is_silent, reason }
+}
+
+fn is_connected(evidence: &Evidence<'_>) -> bool {
+    evidence.sources.iter().any(|source| connection(evidence, source).is_some())
+}
+
+/// Rule 5. A check and damping have no part in it, because an application may need its peers to pass a check.
+fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
+    let is_refused = evidence.sources.iter().any(|source| source.service.readiness != Readiness::Ready)
+        || (evidence.description.readiness != Readiness::Ready && is_sending(evidence));
+    match (source.claim, source.status.absence()) {
+        _ if is_refused => Wanted::Keep,
+        // An answer proves that the node has the secret, so its name was not reused by another cluster.
+        _ if evidence.probe.answers() => Wanted::Yes,
+        (_, Some(Absence::Silent)) => Wanted::Keep,
+        (Claim::Heartbeat, _) => Wanted::AfterHeartbeat,
+        (Claim::Exists | Claim::Listed, _) => Wanted::Yes,
+    }
+}
+
+/// Rules 1, 2 and 5: returns when a topology removes the member, unless its source reports it again.
+fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
+    let Status::Unconfirmed { absence, since } = source.status else { return None };
+    let down_since = |source: &Source<'_>| match source.connection?.reachability {
+        Reachability::Down { since } => Some(since),
+        Reachability::Up | Reachability::Unknown => None,
+    };
+    match (absence, evidence.probe) {
+        (Absence::Restored | Absence::Replaced, _) => None,
+        _ if evidence.description.readiness == Readiness::Left => Some(since),
+        (Absence::Silent, probe) if probe.answers() || is_connected(evidence) => None,
+        _ if source.prune.never => None,
+        (Absence::Silent, probe) => {
+            let dead_since = if let Probe::Dead { since, .. } = probe { Some(since) } else { None };
+            let ends = evidence.sources.iter().filter_map(down_since).chain(dead_since).chain([since]);
+            ends.max_by_key(|end| end.instant).map(|end| end.later(FORGET_AFTER))
+        }
+        (Absence::Missing { .. }, _) if down_since(source).is_some() => Some(since),
+        (Absence::Missing { others_since }, _) => {
+            let after_others = others_since.map(|since| since.later(source.prune.after));
+            after_others.into_iter().chain([since.later(source.prune.hold)]).min_by_key(|at| at.instant)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

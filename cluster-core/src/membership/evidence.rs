@@ -1,0 +1,87 @@
+//! Evidence about one member: the input of [`decide`](super::decision::decide).
+
+use crate::{
+    connections::Reachability,
+    discovery::{PrunePolicy, Status},
+    member::MemberState,
+    node::Readiness,
+    observation::Liveness,
+    reason::Reason,
+    time::Now,
+};
+
+/// Everything that is known about a member.
+#[derive(Debug, Clone)]
+pub(super) struct Evidence<'a> {
+    /// Topologies that report the member, in the order of their names. There is at least one.
+    pub(super) sources: Vec<Source<'a>>,
+    pub(super) probe: Probe,
+    /// Newest description of the node by itself. Without one, it is ready.
+    pub(super) description: Service<'a>,
+    /// State and reason so far. A new member is `discovered`.
+    pub(super) previous: (MemberState, Option<&'a Reason>),
+    pub(super) has_been_up: bool,
+}
+
+/// Report of a member by one topology, and the connection there.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) claim: Claim,
+    pub(super) status: Status,
+    /// Statement of the source. It is ready for a heartbeat, whose content is the description.
+    pub(super) service: Service<'a>,
+    pub(super) prune: PrunePolicy,
+    /// `None` if the topology has no connector.
+    pub(super) connection: Option<ConnectionEvidence<'a>>,
+}
+
+/// Meaning of a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// The node exists. The failure detector shows whether it lives.
+    Exists,
+    /// The node exists, and counts as living, because its topology has no failure detector.
+    Listed,
+    /// The node has sent the report itself.
+    Heartbeat,
+}
+
+/// Whether a node serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Service<'a> {
+    pub(super) readiness: Readiness,
+    /// Why its check fails.
+    pub(super) failure: Option<&'a str>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ConnectionEvidence<'a> {
+    pub(super) reachability: Reachability,
+    /// Whether the connection existed before the daemon restarted, and its connector has not reported since.
+    pub(super) is_restored: bool,
+    /// Why the connection does not count as up. An existing one has a reason after a flap.
+    pub(super) reason: Option<&'a Reason>,
+}
+
+/// Result of the failure detector for the current start of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Probe {
+    /// No topology of the member uses the failure detector.
+    Unwatched,
+    /// The first probe has not ended.
+    Pending,
+    /// The member has never answered.
+    Unanswered,
+    /// The member answered before the restart of the daemon, and has not answered the first probe since.
+    Lapsed,
+    /// The member answers. If it `is_damped`, it was unreachable repeatedly, and is not stable yet.
+    Alive { is_damped: bool },
+    /// The member has stopped answering. If it `is_damped`, its next answer does not make it up.
+    Dead { conclusion: Liveness, since: Now, is_damped: bool },
+}
+
+impl Probe {
+    pub(super) fn answers(self) -> bool {
+        matches!(self, Self::Alive { .. })
+    }
+}

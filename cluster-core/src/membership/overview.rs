@@ -1,0 +1,49 @@
+//! Facts about the complete cluster, which follow from the decisions about its members.
+
+use std::collections::BTreeSet;
+
+use imbl::OrdSet;
+
+use super::decision::Contact;
+use crate::name::NodeName;
+
+#[derive(Debug, Default)]
+pub(super) struct Overview {
+    /// See [`Snapshot::unconfirmed`](crate::Snapshot::unconfirmed).
+    pub(super) unconfirmed: OrdSet<NodeName>,
+    /// Members that only their heartbeats can show as dead.
+    pub(super) unmonitored: BTreeSet<NodeName>,
+    pub(super) isolation: Isolation,
+}
+
+/// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
+#[derive(Debug, Default)]
+pub(super) struct Isolation {
+    reached: BTreeSet<NodeName>,
+    lost: BTreeSet<NodeName>,
+    is_isolated: bool,
+}
+
+impl Isolation {
+    pub(super) fn is_isolated(&self) -> bool {
+        self.is_isolated
+    }
+
+    /// Sets the contact to a member. A member that `has_expired` was removed only because it was lost.
+    pub(super) fn set(&mut self, name: &NodeName, contact: Option<Contact>, has_expired: bool) {
+        let (was_reached, was_lost) = (self.reached.contains(name), self.lost.contains(name));
+        for (set, kind) in [(&mut self.reached, Contact::Reached), (&mut self.lost, Contact::Lost)] {
+            if contact != Some(kind) {
+                set.remove(name);
+            } else if !set.contains(name) {
+                set.insert(name.clone());
+            }
+        }
+        self.is_isolated = match contact {
+            _ if !self.reached.is_empty() => false,
+            Some(Contact::Lost) if !was_lost => true,
+            None if was_reached || (was_lost && self.lost.is_empty() && !has_expired) => false,
+            _ => self.is_isolated,
+        };
+    }
+}

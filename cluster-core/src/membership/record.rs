@@ -1,0 +1,184 @@
+//! The part of the evidence that belongs to no topology: the results of the failure detector, and the newest
+//! description of the node by itself.
+
+use std::time::Instant;
+
+use super::{damping::Damping, evidence::Probe};
+use crate::{
+    member::SavedEvidence,
+    node::Node,
+    observation::{Liveness, Observation},
+    time::Now,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Record {
+    /// Newest description. [`Record::describe`] chooses it.
+    description: Option<Node>,
+    /// Description in the heartbeats, while they arrive.
+    heartbeat: Option<Node>,
+    /// Description in the answers to the failure detector, while they arrive. They may be of another start.
+    answer: Option<Node>,
+    /// Last result of the failure detector for the start in `description`, unless that start answers.
+    last: LastResult,
+    damping: Damping,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum LastResult {
+    #[default]
+    None,
+    Unanswered,
+    /// The start has answered, in this run of the daemon or in the previous one.
+    Answered,
+    /// It has not answered the first probe after that.
+    Lapsed,
+    Dead {
+        conclusion: Liveness,
+        since: Now,
+    },
+}
+
+impl Record {
+    /// Restores the record of a member after a restart of the daemon.
+    pub(super) fn restore(saved: &SavedEvidence, description: Node, now: Now) -> Self {
+        let last = match saved.conclusion {
+            Some(conclusion) => LastResult::Dead { conclusion, since: now },
+            None if saved.answered => LastResult::Answered,
+            None => LastResult::None,
+        };
+        Self { description: Some(description), last, ..Self::default() }
+    }
+
+    pub(super) fn description(&self) -> Option<&Node> {
+        self.description.as_ref()
+    }
+
+    /// Chooses the newest description. `heartbeat` is the one in the current heartbeats.
+    ///
+    /// The failure detector is the better carrier: it repairs lost changes, and finds the end of a start
+    /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later start.
+    /// Each carrier has already chosen between starts that overlap (rule 7).
+    pub(super) fn describe(&mut self, heartbeat: Option<&Node>) {
+        let has_changed = heartbeat != self.heartbeat.as_ref();
+        self.heartbeat = heartbeat.cloned();
+        let current = heartbeat.filter(|_| has_changed || self.heartbeat == self.description);
+        match (self.answer.clone(), current) {
+            (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() => {
+                self.adopt(heartbeat.clone());
+            }
+            // A daemon that has just restarted does not know the incarnation of its node yet.
+            (Some(answer), _) if answer.incarnation().is_none() && self.incarnation().is_some() => {}
+            (Some(answer), _) => self.adopt(answer),
+            (None, Some(heartbeat)) => self.adopt(heartbeat.clone()),
+            (None, None) => {}
+        }
+        if self.answers() {
+            self.last = LastResult::Answered;
+        }
+    }
+
+    /// Replaces the description. The results for one start do not apply to another one.
+    fn adopt(&mut self, description: Node) {
+        if self.description.is_some() && self.incarnation() != description.incarnation() {
+            self.damping = Damping::default();
+            if !matches!(self.last, LastResult::None) {
+                self.last = LastResult::Unanswered;
+            }
+        }
+        self.description = Some(description);
+    }
+
+    /// Handles a result of the failure detector. Call [`Record::describe`] afterwards.
+    pub(super) fn handle_observation(&mut self, observation: Observation, now: Now) {
+        let answered = self.answers();
+        self.answer = None;
+        match observation {
+            Observation::Alive(answer) => {
+                if answered && answer.incarnation().is_some() {
+                    self.adopt(answer.clone());
+                }
+                self.answer = Some(answer);
+                self.damping.handle_answer(now.instant);
+            }
+            // The heartbeats come from another start, which may have no failure detector.
+            Observation::Dead { incarnation, .. }
+                if self.heartbeat == self.description
+                    && self.heartbeat.is_some()
+                    && incarnation.is_some_and(|dead| Some(dead) != self.incarnation()) =>
+            {
+                self.handle_unanswered();
+            }
+            Observation::Dead { conclusion, .. } => {
+                match conclusion {
+                    Liveness::Unreachable if answered => self.damping.handle_loss(now.instant),
+                    Liveness::Unreachable => {}
+                    _ => self.damping = Damping::default(),
+                }
+                let since = if let LastResult::Dead { since, .. } = self.last { since } else { now };
+                self.last = LastResult::Dead { conclusion, since };
+            }
+            Observation::Unanswered => self.handle_unanswered(),
+        }
+    }
+
+    fn handle_unanswered(&mut self) {
+        self.last = match self.last {
+            LastResult::None => LastResult::Unanswered,
+            LastResult::Answered => LastResult::Lapsed,
+            last => last,
+        };
+    }
+
+    /// Forgets the results of the failure detector, because it no longer watches the member.
+    pub(super) fn unwatch(&mut self) {
+        (self.answer, self.last, self.damping) = Default::default();
+    }
+
+    /// Forgets a description that neither heartbeats nor answers have carried, or can still carry.
+    pub(super) fn drop_heartbeats(&mut self) {
+        if !self.has_answered() {
+            self.description = None;
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.damping.handle_timeout(now);
+    }
+
+    /// Returns when the damping of the member ends.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.damping.poll_timeout()
+    }
+
+    /// Returns the result of the failure detector for a member that it watches.
+    pub(super) fn probe(&self) -> Probe {
+        let is_damped = self.damping.is_damped();
+        match self.last {
+            _ if self.answers() => Probe::Alive { is_damped },
+            LastResult::None | LastResult::Answered => Probe::Pending,
+            LastResult::Unanswered => Probe::Unanswered,
+            LastResult::Lapsed => Probe::Lapsed,
+            LastResult::Dead { conclusion, since } => Probe::Dead { conclusion, since, is_damped },
+        }
+    }
+
+    /// Whether the current start has answered the failure detector at some time.
+    pub(super) fn has_answered(&self) -> bool {
+        !matches!(self.last, LastResult::None | LastResult::Unanswered)
+    }
+
+    /// Returns the incarnation of the current start, if it answers the failure detector.
+    pub(super) fn answering(&self) -> Option<u64> {
+        self.incarnation().filter(|_| self.answers())
+    }
+
+    fn answers(&self) -> bool {
+        let is_current = |answer: &Node| answer.incarnation().is_none_or(|it| Some(it) == self.incarnation());
+        self.answer.as_ref().is_some_and(is_current)
+    }
+
+    pub(super) fn incarnation(&self) -> Option<u64> {
+        self.description.as_ref()?.incarnation()
+    }
+}

@@ -1,0 +1,36 @@
+//! Compares the members of each daemon with the simulated truth. It uses no rule of the membership.
+
+use cluster_core::{Member, MemberState};
+
+use crate::host::Host;
+
+/// Returns the errors of all daemons. Without one, exactly the living and healthy nodes are up, with their
+/// current incarnations and addresses, and each living node is a member.
+pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = String> {
+    let living = || hosts.iter().filter(|host| host.daemon.is_some() && !host.is_replaced);
+    // A draining node makes no connections, so its daemon cannot know which nodes are up.
+    let observers = living().filter(move |host| !(connects && host.application.is_draining));
+    observers.filter_map(|host| Some((host, host.daemon.as_ref()?))).flat_map(move |(observer, daemon)| {
+        let snapshot = daemon.membership.snapshot();
+        let is_dead = |member: &Member| !living().any(|host| host.name == member.name);
+        let dead_but_up = snapshot.up().filter(|member| is_dead(member));
+        let dead_but_up = dead_but_up.map(|member| format!("{} is dead, but up", member.name));
+        let of_living = living().filter_map(|host| match snapshot.members.get(&host.name) {
+            None => Some(format!("{} is no member", host.name)),
+            Some(member) if is_true(member, host) => None,
+            Some(member) => Some(format!("{:?} is shown as {member:?}", host.application)),
+        });
+        Vec::from_iter(dead_but_up.chain(of_living).map(|error| format!("at {}: {error}", observer.name)))
+    })
+}
+
+fn is_true(member: &Member, host: &Host) -> bool {
+    let is_state_true = match (host.application.is_failing, host.application.is_draining) {
+        (true, _) => matches!(member.state, MemberState::Down | MemberState::Discovered),
+        (false, true) => member.state == MemberState::Leaving,
+        (false, false) => member.state == MemberState::Up,
+    };
+    is_state_true
+        && member.incarnation == Some(host.application.incarnation)
+        && member.addresses.first() == Some(&host.address.to_string())
+}
