@@ -326,12 +326,11 @@ fn the_page_has_the_table_and_its_rights() {
     cluster.hosts[0].wait_health("t", "running", &[]);
 }
 
-/// Regular heartbeats are a minute apart, so the entry of the killed node does not expire during the test.
 #[test]
 #[ignore = "make test-all"]
 fn a_lost_node_is_connected_again_only_if_it_still_runs() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
-    let (config, names) = (config(&server.url(), "60s"), ["a@127.0.0.1", "b@127.0.0.1"]);
+    let (config, names) = (config(&server.url(), "2s"), ["a@127.0.0.1", "b@127.0.0.1"]);
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
     let tcp = format!("{{ tcp = {{ port = {}, hold = true }} }}", service.local_addr().unwrap().port());
     let a = start_with_connector(&plugins, &config, names[0], &tcp);
@@ -342,9 +341,10 @@ fn a_lost_node_is_connected_again_only_if_it_still_runs() {
 
     // The port stays open, as if another service had received the address.
     b.kill();
-    let lists = a.counter("t", "lists");
     drop(service.accept().unwrap());
-    a.wait_for("the list after the request", || (a.counter("t", "lists") > lists).then_some(()));
-    let explanation = a.get(&format!("/v1/members/{}", names[1]));
-    assert_eq!(explanation["connections"][0]["awaits_heartbeat"], true, "{explanation}");
+    a.wait("the end of the entry", |view| {
+        view.members.get(names[1]).is_none_or(|member| member["topologies"][0]["removed_at"].is_string())
+    });
+    service.set_nonblocking(true).unwrap();
+    assert!(service.accept().is_err(), "the killed node was connected: {}", a.view());
 }

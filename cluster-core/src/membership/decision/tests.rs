@@ -154,7 +154,7 @@ fn check_removal(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) ->
         let wait = decided.removed_at.map(|at| at.instant - since.instant);
         match absence {
             Absence::Restored | Absence::Replaced => {
-                rule("3: no answer removes no node", true, wait.is_none())?
+                rule("3: no answer removes no node", true, wait.is_none())?;
             }
             _ if has_left => rule("1: a node that left is removed", true, wait == Some(Duration::ZERO))?,
             Absence::Silent if facts.answers || facts.is_connected => {

@@ -212,17 +212,20 @@ pub(super) fn connector(id: ConnectorId) -> &'static str {
     if Some(id) == TCP { "tcp" } else { "erl" }
 }
 
+fn outcome(outcome: &Result<(), &'static str>) -> String {
+    match outcome {
+        Ok(()) => "ok".to_owned(),
+        Err(RETAINED) => RETAINED.to_owned(),
+        Err(reason) => format!("failed: {reason}"),
+    }
+}
+
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ttl = |ttl: &Option<u64>| ttl.map_or_else(String::new, |ttl| format!(" for {ttl} s"));
         let generation = |generation: &u64| match generation {
             1 => String::new(),
             other => format!(" (generation {other})"),
-        };
-        let outcome = |outcome: &Result<(), &'static str>| match outcome {
-            Ok(()) => "ok".to_owned(),
-            Err(RETAINED) => RETAINED.to_owned(),
-            Err(reason) => format!("failed: {reason}"),
         };
         match self {
             Self::Topology(name, id, policy) | Self::Change(name, id, policy) => {
