@@ -1,6 +1,6 @@
 //! The end of a daemon: whether its node leaves, and what the next daemon continues with.
 
-use std::net::TcpListener;
+use std::{fs, net::TcpListener};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -116,4 +116,45 @@ fn draining_outlasts_a_crash_of_the_daemon_and_ends_with_a_new_start_of_the_appl
     pair.sidecar.cli("attributes role=new");
     pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
     pair.wait_member("up", &json!({ "role": "new" }));
+}
+
+#[test]
+fn draining_ends_if_the_application_restarts_between_two_checks() {
+    let mut pair = Pair::start("2s");
+    pair.sidecar.cli("drain");
+    pair.wait_member("leaving", &json!({}));
+    // The second check begins after the daemon has read the sockets of the first start.
+    let application = pair.application.take().unwrap();
+    application.incoming().take(2).for_each(drop);
+    drop(application);
+    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.sidecar.cli("attributes role=new");
+    pair.wait_member("up", &json!({ "role": "new" }));
+}
+
+#[test]
+fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
+    let mut pair = Pair::start("50ms");
+    pair.sidecar.cli("attributes role=old");
+    pair.sidecar.cli("drain");
+    pair.application = None;
+    pair.wait_member("down", &json!({ "role": "old" }));
+    pair.sidecar.kill();
+    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.sidecar.restart_with_state();
+    pair.wait_member("up", &json!({}));
+}
+
+#[test]
+fn a_check_with_a_wrong_port_does_not_end_draining() {
+    let pair = Pair::start("50ms");
+    pair.sidecar.cli("attributes role=api");
+    pair.sidecar.cli("drain");
+    let right = fs::read_to_string(pair.sidecar.config_file()).unwrap();
+    let wrong = right.replace(&format!(":{}\"", pair.port), &format!(":{}\"", free_port()));
+    for (config, state) in [(wrong, "down"), (right, "leaving")] {
+        fs::write(pair.sidecar.config_file(), config).unwrap();
+        pair.wait_member(state, &json!({ "role": "api" }));
+    }
+    assert_eq!(pair.observer.view().events_of("node_up", B).count(), 1);
 }

@@ -68,6 +68,10 @@ pub struct SavedEvidence {
     /// Keys of the attributes of the local node that were set or removed at run time.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub runtime_attributes: Arc<[String]>,
+    /// Present if the local application has ended while it drained or had such attributes. It has the keys of
+    /// the attributes that the next start drops.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub ended: Option<Arc<[String]>>,
 }
 
 /// A topology that reports a member, and the connection there.

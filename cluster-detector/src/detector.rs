@@ -148,6 +148,14 @@ impl Detector {
         self.finish(now);
     }
 
+    /// Marks a member that was just added as one that answered before the local daemon restarted. Until its
+    /// first probe ends, an earlier start cannot replace it. If its machine runs, it has the grace period.
+    pub fn restore_member(&mut self, name: &NodeName, incarnation: Option<u64>) {
+        if let Some(peer) = self.peers.get_mut(NodeId::of(name)).filter(|peer| peer.liveness().is_none()) {
+            (peer.is_restored, peer.incarnation) = (true, incarnation);
+        }
+    }
+
     /// Removes a member.
     pub fn remove_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
@@ -382,7 +390,7 @@ impl Detector {
         let round = probe.round();
         let mut destinations = peer.destinations(self.options.port, round);
         let Some(&address) = destinations.first() else { return };
-        if peer.is_alive() && probe.needs_connection() {
+        if (peer.is_alive() || peer.is_restored) && probe.needs_connection() {
             self.outputs.push_back(Output::Connect(id, address));
         }
         if !probe.sends_pings() {

@@ -28,6 +28,8 @@ pub(crate) struct Peer {
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
+    /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
+    pub(crate) is_restored: bool,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
@@ -64,7 +66,8 @@ impl Peer {
 
     /// Whether a start is earlier than one that answers, and has not left.
     pub(crate) fn supersedes(&self, incarnation: Option<u64>) -> bool {
-        self.is_alive() && !self.has_left && incarnation.is_some() && incarnation < self.incarnation
+        let lives = (self.is_alive() || self.is_restored) && !self.has_left;
+        lives && incarnation.is_some() && incarnation < self.incarnation
     }
 
     /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by
@@ -123,6 +126,7 @@ impl Peers {
             outlives_daemon: false,
             incarnation: None,
             has_left: false,
+            is_restored: false,
             liveness: None,
             version: 0,
         })
@@ -141,7 +145,7 @@ impl Peers {
             return false;
         }
         self.digest.replace(id.0, peer.version, version);
-        (peer.liveness, peer.version) = (Some(liveness), version);
+        (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
         for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {
             if is_in {
                 set.insert(id);

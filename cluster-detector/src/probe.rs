@@ -126,7 +126,9 @@ impl Probe {
                 self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
             let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
             let conclusion = conclusion.map(|it| (it.liveness, it.incarnation));
-            return conclusion.or_else(|| (self.round >= ROUNDS).then_some((unchanged, peer.incarnation)));
+            // The daemon of the peer may restart together with the local one.
+            let rounds = if peer.is_restored && self.port.is_some() { grace_rounds } else { ROUNDS };
+            return conclusion.or_else(|| (self.round >= rounds).then_some((unchanged, peer.incarnation)));
         }
         let (conclusion, has_grace) = match (self.hearsay, self.port) {
             (Some(conclusion), _) => (conclusion.liveness, false),

@@ -1,7 +1,9 @@
 //! Differences between Linux and macOS.
 
 use std::{
-    env, fs, io,
+    collections::BTreeSet,
+    env, fs,
+    io::{self, BufRead, BufReader},
     os::unix::net::SocketAddr,
     path::PathBuf,
     time::{Duration, SystemTime},
@@ -47,6 +49,22 @@ pub(crate) fn is_of_this_boot(at: SystemTime, now: SystemTime) -> bool {
     let uptime = Duration::try_from(clock_gettime(clock)).unwrap_or(Duration::MAX);
     // A time in the future is of an earlier boot, if a machine without a battery has lost its clock.
     now.duration_since(at).unwrap_or_else(|future| future.duration()) <= uptime
+}
+
+/// Returns the inodes of the TCP sockets that listen at a port, from the tables in `proc_net(5)`. On macOS, it
+/// returns none.
+pub(crate) fn listening_sockets(port: u16) -> BTreeSet<u64> {
+    const LISTEN: &str = "0A";
+    let (suffix, mut inodes) = (format!(":{port:04X}"), BTreeSet::new());
+    for file in ["/proc/self/net/tcp", "/proc/self/net/tcp6"].into_iter().flat_map(fs::File::open) {
+        for line in BufReader::new(file).lines().map_while(Result::ok).skip(1) {
+            let fields: Vec<_> = line.split_whitespace().collect();
+            // The listening sockets come first. A busy server has many others.
+            let [_, address, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else { break };
+            inodes.extend(inode.parse::<u64>().ok().filter(|_| address.ends_with(&suffix)));
+        }
+    }
+    inodes
 }
 
 /// Returns the resident memory, if the system reports it in a file. macOS does not.

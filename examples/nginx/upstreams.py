@@ -1,6 +1,7 @@
 """Keeps the upstreams of nginx current: python3 upstreams.py SOCKET FILE RELOAD_COMMAND...
 
 FILE receives one `server` line for each member that is up and has an address. Include it in an `upstream` block.
+While the daemon is isolated, the fault may be its own, so the unreachable members are included.
 """
 
 import subprocess
@@ -17,7 +18,12 @@ loaded = None
 
 def update():
     global loaded
-    members = client.get("/v1/members", params={"state": "up"}).json()["members"]
+    answer = client.get("/v1/members").json()
+    members = [
+        member
+        for member in answer["members"]
+        if member["state"] == "up" or (answer["isolated"] and member.get("reason_code") == "unreachable")
+    ]
     addresses = [member["addresses"][0] for member in members if member["addresses"]]
     # Addresses come from other nodes, so they must not add directives. nginx refuses an empty block.
     servers = [f"server {address};\n" for address in addresses if set(address) <= set("0123456789abcdef.:[]")]

@@ -66,17 +66,17 @@ struct Confirmation {
 }
 
 impl Topology {
-    /// Handles a report. `answering` returns the incarnation with which a node answers the failure detector.
+    /// Handles a report. `living` returns the start of a node that is known to live without its heartbeats.
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
         local: Option<&NodeName>,
-        answering: impl Fn(&NodeName) -> Option<u64>,
+        living: impl Fn(&NodeName) -> Option<u64>,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         let accepted = match report {
             Report::Reset(view) => self.handle_list(view, local, now),
-            Report::Apply(changes) => self.handle_changes(&changes, local, answering, now),
+            Report::Apply(changes) => self.handle_changes(&changes, local, living, now),
         };
         self.refusal = match &accepted {
             Ok(Accepted { refused: 0, .. }) => None,
@@ -164,7 +164,7 @@ impl Topology {
         &mut self,
         changes: &Changes,
         local: Option<&NodeName>,
-        answering: impl Fn(&NodeName) -> Option<u64>,
+        living: impl Fn(&NodeName) -> Option<u64>,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         if self.awaits_list {
@@ -185,9 +185,9 @@ impl Topology {
         let mut accepted = Accepted::default();
         for removal in &removals {
             let name = removal.name();
-            // The end of an earlier start changes nothing while a later one answers.
-            let is_earlier = self.spec.has_heartbeats
-                && removal.incarnation().is_some_and(|it| Some(it) < answering(name));
+            // The end of an earlier start changes nothing while a later one lives.
+            let is_earlier =
+                self.spec.has_heartbeats && removal.incarnation().is_some_and(|it| Some(it) < living(name));
             let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
             if !is_present && !is_earlier && self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));

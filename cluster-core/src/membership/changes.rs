@@ -103,7 +103,7 @@ impl Membership {
         {
             demand.wanted = demand.wanted.max(decided.dial);
             demand.lease = demand.lease.max(reported.node().lease());
-            for address in reported.node().addresses() {
+            for address in self.addresses(reported) {
                 if !addresses.iter().any(|known| known == address) {
                     addresses.push(address.to_owned());
                 }

@@ -82,6 +82,12 @@ fn state(
     let has_connector = sources.iter().any(|source| source.connection.is_some());
     let failure = sources.iter().find_map(|source| source.service.failure).or(description.failure);
     let has_left = description.readiness == Readiness::Left;
+    // A connection can be faster than the first answer, which shows whether the node serves.
+    let is_awaited = if has_connector {
+        *probe == Probe::Pending && is_connected(evidence) && !is_sending(evidence)
+    } else {
+        life == Life::Awaited
+    };
     let left = || Some(ReasonCode::Left.because("the node left"));
     match (conclusion, failure) {
         _ if is_terminating(evidence) => (
@@ -92,9 +98,7 @@ fn state(
         (Some(conclusion), _) if !probe.answers() => (not_up, conclusion_reason(*probe, conclusion)),
         _ if life == Life::Unsupported => (not_up, of_sources),
         _ if has_left => (MemberState::Leaving, left()),
-        _ if life == Life::Awaited && !has_connector && previous.0 != MemberState::Up => {
-            (previous.0, previous.1.cloned())
-        }
+        _ if is_awaited && previous.0 != MemberState::Up => (previous.0, previous.1.cloned()),
         (_, Some(failure)) => (not_up, Some(ReasonCode::CheckFailed.because(failure))),
         _ if description.readiness == Readiness::Leaving => {
             (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
@@ -115,7 +119,8 @@ fn conclusion(evidence: &Evidence<'_>) -> Option<Liveness> {
     match evidence.probe {
         // A connection outlasts a restart of the daemon.
         Probe::Dead { conclusion: Liveness::Stopped, .. }
-            if evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
+            if evidence.description.readiness != Readiness::Left
+                && evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
         {
             None
         }

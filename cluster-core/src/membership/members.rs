@@ -61,12 +61,20 @@ impl Membership {
         self.connectors.get(&topology.spec().connector?)?.connections().get(node)
     }
 
+    /// Returns the addresses in a report. Those in the heartbeat of another start are not of the member.
+    pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
+        let description = self.records.get(reported.node().name()).and_then(Record::description);
+        let is_other =
+            |it: &&Node| reported.is_heartbeat() && it.incarnation() != reported.node().incarnation();
+        description.filter(is_other).unwrap_or_else(|| reported.node()).addresses()
+    }
+
     /// Returns the member that shows a decision.
     pub(super) fn member(&self, name: &NodeName, decision: Decision, wall: SystemTime) -> Member {
         let (record, old) = (self.records.get(name), self.members.get(name).map(Arc::as_ref));
         let description = record.and_then(Record::description);
         let mut addresses: Vec<&str> = Vec::new();
-        for address in self.reports(name).flat_map(|(_, reported)| reported.node().addresses()) {
+        for address in self.reports(name).flat_map(|(_, reported)| self.addresses(reported)) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -155,6 +163,7 @@ impl Membership {
             reason,
             evidence: SavedEvidence {
                 runtime_attributes,
+                ended: self.ended.clone(),
                 failure: None,
                 ..saved_evidence(Some(local), old, state)
             },

@@ -77,6 +77,8 @@ pub struct MembershipOptions {
     pub revision: u64,
     /// Members at that revision. See [`Membership::restore`].
     pub members: OrdMap<NodeName, Arc<Member>>,
+    /// Whether the daemon was [isolated](Snapshot::is_isolated) at that revision.
+    pub is_isolated: bool,
     /// Seed for the jitter of the back-off. Give each process another one.
     pub seed: u64,
 }
@@ -120,6 +122,8 @@ pub struct Membership {
     absence: Option<Reason>,
     /// See [`SavedEvidence::runtime_attributes`](crate::SavedEvidence::runtime_attributes).
     runtime_attributes: Arc<[String]>,
+    /// See [`SavedEvidence::ended`](crate::SavedEvidence::ended).
+    ended: Option<Arc<[String]>>,
     revision: u64,
     random: fastrand::Rng,
     members: OrdMap<NodeName, Arc<Member>>,
@@ -128,7 +132,7 @@ pub struct Membership {
     connectors: BTreeMap<ConnectorId, Connector>,
     /// Records of the members that send heartbeats, or that the failure detector watches.
     records: BTreeMap<NodeName, Record>,
-    /// Damped members by the end of their damping.
+    /// Members by the deadlines of their records.
     releases: Queue,
     overview: Overview,
     /// Attempts of connectors that were removed, so that the counters never decrease.
@@ -141,11 +145,13 @@ impl Membership {
     /// Creates a membership whose only member is the local node.
     #[must_use]
     pub fn new(options: MembershipOptions, now: Now) -> Self {
-        let MembershipOptions { local, revision, members, seed } = options;
+        let MembershipOptions { local, revision, members, is_isolated, seed } = options;
+        let overview = Overview::restore(is_isolated, members.values().filter(|member| !member.is_self));
         let mut membership = Self {
             local: None,
             absence: None,
             runtime_attributes: Arc::default(),
+            ended: None,
             revision,
             random: fastrand::Rng::with_seed(seed),
             members,
@@ -154,7 +160,7 @@ impl Membership {
             connectors: BTreeMap::new(),
             records: BTreeMap::new(),
             releases: Queue::default(),
-            overview: Overview::default(),
+            overview,
             dials: Dials::default(),
             effects: Vec::new(),
             events: Vec::new(),
@@ -185,10 +191,11 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Sets the keys of the attributes of the local node that were changed at run time. The next change of the
-    /// local node, or of its presence, saves them.
-    pub fn set_runtime_attributes(&mut self, keys: impl IntoIterator<Item = String>) {
-        self.runtime_attributes = keys.into_iter().collect();
+    /// Sets [`runtime_attributes`](crate::SavedEvidence::runtime_attributes) and
+    /// [`ended`](crate::SavedEvidence::ended) of the local node. Its next change, or that of its presence, saves
+    /// them.
+    pub fn set_runtime_changes(&mut self, attributes: Arc<[String]>, ended: Option<Arc<[String]>>) {
+        (self.runtime_attributes, self.ended) = (attributes, ended);
     }
 
     /// Sets whether the local node is up, or why it is not. Without a call, it is up. A reason without a code
@@ -324,8 +331,8 @@ impl Membership {
         let Some(topology) = self.topologies.get_mut(name) else {
             return Err(ReportRefused::UnknownTopology(name.clone()));
         };
-        let answering = |node: &NodeName| self.records.get(node)?.answering();
-        let result = topology.handle_report(report, local, answering, now).map(|accepted| {
+        let living = |node: &NodeName| self.records.get(node)?.living(now.instant);
+        let result = topology.handle_report(report, local, living, now).map(|accepted| {
             self.apply(name, accepted.changes, now);
             self.resume_attempts(now);
             accepted.refused

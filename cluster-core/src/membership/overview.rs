@@ -1,11 +1,11 @@
 //! Facts about the complete cluster, which follow from the decisions about its members.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::OrdSet;
 
 use super::decision::Contact;
-use crate::name::NodeName;
+use crate::{member::Member, name::NodeName};
 
 #[derive(Debug, Default)]
 pub(super) struct Overview {
@@ -22,6 +22,14 @@ pub(super) struct Isolation {
     reached: BTreeSet<NodeName>,
     lost: BTreeSet<NodeName>,
     is_isolated: bool,
+}
+
+impl Overview {
+    /// Continues after a restart of the daemon. A member that is still lost then does not begin an isolation.
+    pub(super) fn restore<'a>(is_isolated: bool, members: impl Iterator<Item = &'a Arc<Member>>) -> Self {
+        let lost = members.map(|member| member.name.clone()).collect();
+        Self { isolation: Isolation { reached: BTreeSet::new(), lost, is_isolated }, ..Self::default() }
+    }
 }
 
 impl Isolation {

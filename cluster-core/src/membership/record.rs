@@ -1,15 +1,20 @@
 //! The part of the evidence that belongs to no topology: the results of the failure detector, and the newest
 //! description of the node by itself.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{damping::Damping, evidence::Probe};
 use crate::{
-    member::SavedEvidence,
+    member::Member,
     node::Node,
     observation::{Liveness, Observation},
-    time::Now,
+    reason::{Reason, ReasonCode},
+    time::{Now, later},
 };
+
+/// Time after a restart of the daemon in which the saved start of a member takes precedence over an earlier one.
+/// Gossip waits as long for a start that has become silent.
+const SAVED_START_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Record {
@@ -22,6 +27,10 @@ pub(super) struct Record {
     /// Last result of the failure detector for the start in `description`, unless that start answers.
     last: LastResult,
     damping: Damping,
+    /// Until when the start from before a restart of the daemon counts as living.
+    saved_until: Option<Instant>,
+    /// Whether the heartbeats are ignored until then, because they come from an earlier start.
+    has_earlier_heartbeats: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,13 +50,19 @@ enum LastResult {
 
 impl Record {
     /// Restores the record of a member after a restart of the daemon.
-    pub(super) fn restore(saved: &SavedEvidence, description: Node, now: Now) -> Self {
-        let last = match saved.conclusion {
+    pub(super) fn restore(saved: &Member, description: Node, now: Now) -> Self {
+        let mut codes = saved.topologies.iter().filter_map(|it| it.reason.as_ref().and_then(Reason::code));
+        let last = match saved.evidence.conclusion {
             Some(conclusion) => LastResult::Dead { conclusion, since: now },
-            None if saved.answered => LastResult::Answered,
+            None if saved.evidence.answered => LastResult::Answered,
             None => LastResult::None,
         };
-        Self { description: Some(description), last, ..Self::default() }
+        let saved_until = saved.is_up().then(|| later(now.instant, SAVED_START_MAX));
+        let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
+        if codes.any(|code| code == ReasonCode::Unanswered) {
+            record.handle_unanswered();
+        }
+        record
     }
 
     pub(super) fn description(&self) -> Option<&Node> {
@@ -60,6 +75,9 @@ impl Record {
     /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later start.
     /// Each carrier has already chosen between starts that overlap (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&Node>) {
+        let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
+        self.has_earlier_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
+        let heartbeat = heartbeat.filter(|_| !self.has_earlier_heartbeats);
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
         let current = heartbeat.filter(|_| has_changed || self.heartbeat == self.description);
@@ -93,6 +111,9 @@ impl Record {
     pub(super) fn handle_observation(&mut self, observation: Observation, now: Now) {
         let answered = self.answers();
         self.answer = None;
+        if observation != Observation::Unanswered {
+            self.saved_until = None;
+        }
         match observation {
             Observation::Alive(answer) => {
                 if answered && answer.incarnation().is_some() {
@@ -144,11 +165,13 @@ impl Record {
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         self.damping.handle_timeout(now);
+        self.saved_until.take_if(|until| *until <= now);
     }
 
-    /// Returns when the damping of the member ends.
+    /// Returns when the damping of the member ends, or an earlier start replaces the saved one.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.damping.poll_timeout()
+        let saved_until = self.saved_until.filter(|_| self.has_earlier_heartbeats);
+        self.damping.poll_timeout().into_iter().chain(saved_until).min()
     }
 
     /// Returns the result of the failure detector for a member that it watches.
@@ -168,9 +191,10 @@ impl Record {
         !matches!(self.last, LastResult::None | LastResult::Unanswered)
     }
 
-    /// Returns the incarnation of the current start, if it answers the failure detector.
-    pub(super) fn answering(&self) -> Option<u64> {
-        self.incarnation().filter(|_| self.answers())
+    /// Returns the incarnation of the current start, if it lives without the heartbeats: it answers the failure
+    /// detector, or was up before the daemon restarted.
+    pub(super) fn living(&self, now: Instant) -> Option<u64> {
+        self.incarnation().filter(|_| self.answers() || self.saved_until.is_some_and(|until| now < until))
     }
 
     fn answers(&self) -> bool {

@@ -56,7 +56,7 @@ impl Membership {
         }
         let saved = &member.evidence;
         let description = saved.failure.as_deref().into_iter().fold(node(member), Node::with_failure);
-        let record = Record::restore(saved, description.with_readiness(saved.readiness), now);
+        let record = Record::restore(member, description.with_readiness(saved.readiness), now);
         self.records.insert(member.name.clone(), record);
     }
 

@@ -80,6 +80,7 @@ impl Controller {
     /// Starts, replaces or ends the check. The last result stays until a new check has one.
     fn apply_check(&mut self, config: Option<&CheckConfig>) {
         if self.checker.as_ref().map(|checker| &checker.config) != config {
+            self.ctx.local_node.replace_check();
             self.checker =
                 config.map(|config| Checker::start(config.clone(), self.ctx.local_node.has_passed()));
         }

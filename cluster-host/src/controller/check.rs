@@ -1,7 +1,7 @@
 //! Runs the check of the local application.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
     io::{self, ErrorKind},
     time::Duration,
@@ -13,12 +13,12 @@ use hyper::{Request, Uri, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use tokio::{
     net::TcpStream,
-    sync::mpsc,
-    task::JoinSet,
+    sync::{mpsc, watch},
+    task::{JoinSet, spawn_blocking},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
-use crate::config::CheckConfig;
+use crate::{config::CheckConfig, platform};
 
 /// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a
 /// command may differ each time.
@@ -40,8 +40,8 @@ pub(super) type CheckResult = Result<(), Reason>;
 pub(super) enum CheckEvent {
     /// The first result, or a change of it.
     Result(CheckResult),
-    /// The application has ended. Only a refused connection makes that `is_certain`. The failure of a command
-    /// may have other causes.
+    /// The application has ended. Only a refused connection makes the time of that `is_certain`. The failure of
+    /// a command may have other causes, and a new socket is found only when the next start already runs.
     Ended { is_certain: bool },
     /// The check passes for the first time, or after the end of the application.
     Started,
@@ -52,6 +52,7 @@ pub(super) enum CheckEvent {
 pub(super) struct Checker {
     pub(super) config: CheckConfig,
     events: mpsc::Receiver<CheckEvent>,
+    is_draining: watch::Sender<bool>,
     _task: JoinSet<Option<()>>,
 }
 
@@ -66,8 +67,15 @@ impl Checker {
     pub(super) fn start(config: CheckConfig, has_passed: bool) -> Self {
         let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
-        task.spawn(repeat(config.clone(), has_passed, sender));
-        Self { config, events, _task: task }
+        let (is_draining, receiver) = watch::channel(false);
+        task.spawn(repeat(config.clone(), has_passed, receiver, sender));
+        Self { config, events, is_draining, _task: task }
+    }
+
+    /// Sets whether the node drains. Its application may then restart between two checks, which only its
+    /// listening sockets show.
+    pub(super) fn set_draining(&self, is_draining: bool) {
+        self.is_draining.send_if_modified(|old| std::mem::replace(old, is_draining) != is_draining);
     }
 
     /// Waits for the next event. It is cancel safe.
@@ -82,15 +90,37 @@ pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
     attempt(config, config.timeout.get().min(LAST_CHECK_MAX)).await.is_ok()
 }
 
-async fn repeat(config: CheckConfig, has_passed: bool, events: mpsc::Sender<CheckEvent>) -> Option<()> {
+async fn repeat(
+    config: CheckConfig,
+    has_passed: bool,
+    mut is_draining: watch::Receiver<bool>,
+    events: mpsc::Sender<CheckEvent>,
+) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let threshold = config.failure_threshold.get();
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
+    let mut sockets = BTreeSet::new();
     loop {
-        let now = ticks.tick().await;
+        let tick = tokio::select! {
+            biased;
+            Ok(()) = is_draining.changed() => None,
+            now = ticks.tick() => Some(now),
+        };
+        let found = if *is_draining.borrow() { listening_sockets(&config).await } else { BTreeSet::new() };
+        let Some(now) = tick else {
+            sockets = found;
+            continue;
+        };
+        if !found.is_empty() {
+            if !sockets.is_empty() && found.is_disjoint(&sockets) {
+                events.send(CheckEvent::Ended { is_certain: false }).await.ok()?;
+                is_running = Some(false);
+            }
+            sockets = found;
+        }
         let result = attempt(&config, config.timeout.get()).await;
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
         let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
@@ -110,6 +140,16 @@ async fn repeat(config: CheckConfig, has_passed: bool, events: mpsc::Sender<Chec
             events.send(CheckEvent::Result(result.clone())).await.ok()?;
             reported = Some((result, now));
         }
+    }
+}
+
+/// Returns the identities of the sockets that listen at the port of the check on this machine.
+async fn listening_sockets(config: &CheckConfig) -> BTreeSet<u64> {
+    let of_url = |url: &String| Some(url.parse::<Uri>().ok()?.port_u16().unwrap_or(80));
+    let of_address = |address: &String| address.rsplit_once(':')?.1.parse().ok();
+    match config.http.as_ref().and_then(of_url).or_else(|| config.tcp.as_ref().and_then(of_address)) {
+        Some(port) => spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default(),
+        None => BTreeSet::new(),
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -86,7 +87,11 @@ impl LocalNodeTracker {
         let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
         self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
         self.local.leaving = saved.evidence.readiness == Readiness::Leaving;
-        self.run = if saved.state == MemberState::Discovered { Run::Unseen } else { Run::Running };
+        self.run = match &saved.evidence.ended {
+            Some(stale) => Run::Ended { stale: stale.iter().cloned().collect() },
+            None if saved.state == MemberState::Discovered => Run::Unseen,
+            None => Run::Running,
+        };
         self.refresh();
     }
 
@@ -110,6 +115,17 @@ impl LocalNodeTracker {
             CheckEvent::Started => self.handle_start(),
         }
         self.refresh();
+    }
+
+    /// Handles another check in the configuration. Until it has passed, its failure may be a wrong option, and
+    /// so does not show the end of the application.
+    pub(super) fn replace_check(&mut self) {
+        if self.run == Run::Running
+            && !self.is_expected()
+            && !matches!(self.check, CheckState::Pending { .. })
+        {
+            self.run = Run::Unseen;
+        }
     }
 
     pub(super) fn remove_check(&mut self) {
@@ -146,8 +162,14 @@ impl LocalNodeTracker {
     }
 
     /// Returns the keys of the attributes that were changed at run time.
-    pub(super) fn runtime_attributes(&self) -> impl Iterator<Item = String> {
-        self.overrides.keys().cloned()
+    pub(super) fn runtime_attributes(&self) -> Arc<[String]> {
+        self.overrides.keys().cloned().collect()
+    }
+
+    /// Returns the keys of the attributes that the next start drops, if that start has anything to end.
+    pub(super) fn ended(&self) -> Option<Arc<[String]>> {
+        let Run::Ended { stale } = &self.run else { return None };
+        (self.local.leaving || !stale.is_empty()).then(|| stale.iter().cloned().collect())
     }
 
     /// Whether the node counts as passing its check.

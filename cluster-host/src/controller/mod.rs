@@ -361,7 +361,8 @@ impl Controller {
     /// Updates the membership and the plugins if the local node has changed.
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
-        self.membership.set_runtime_attributes(tracker.runtime_attributes());
+        self.membership.set_runtime_changes(tracker.runtime_attributes(), tracker.ended());
+        self.checker.iter().for_each(|checker| checker.set_draining(tracker.local().leaving));
         let presence = tracker.absence().map_or(Ok(()), Err);
         // A node that ended is shown as down before its description changes. A node that started is shown as
         // up after that. So the description always belongs to the state that is shown.

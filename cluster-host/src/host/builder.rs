@@ -298,6 +298,7 @@ impl SavedState {
         MembershipOptions {
             revision: snapshot.revision,
             members: snapshot.members.clone(),
+            is_isolated: snapshot.is_isolated,
             seed,
             local: None,
         }

@@ -207,7 +207,8 @@ impl StateReader<'_> {
         let bytes = read(path)?;
         let mut lines = Lines::new(&bytes);
         let header = self.header(path, &mut lines, FileKind::Snapshot)?;
-        let mut snapshot = Snapshot { revision: header.revision, ..Snapshot::default() };
+        let mut snapshot =
+            Snapshot { revision: header.revision, is_isolated: header.isolated, ..Snapshot::default() };
         for line in lines.by_ref() {
             let member: Member = serde_json::from_slice(line).map_err(damaged)?;
             let member = self.interner.member(member);

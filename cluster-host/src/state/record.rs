@@ -44,6 +44,9 @@ pub(super) struct FileHeader<'a> {
     /// Fingerprint of each topology's source, only in a snapshot.
     #[serde(default)]
     pub(super) sources: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
+    /// Whether the daemon is isolated, only in a snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) isolated: bool,
     /// Time when the file was created.
     #[serde(with = "Rfc3339")]
     pub(super) at: SystemTime,

@@ -206,7 +206,7 @@ impl Store {
         let journal_bytes = text.len() as u64;
         text.clear();
         header.kind = FileKind::Snapshot;
-        header.members = snapshot.members.len() as u64;
+        (header.members, header.isolated) = (snapshot.members.len() as u64, snapshot.is_isolated);
         header.sources = sources.iter().map(|(name, source)| (name.as_str().into(), source.into())).collect();
         record::write(&mut text, &header)?;
         for member in snapshot.members.values() {
@@ -227,6 +227,7 @@ impl Store {
             revision: after.revision,
             members: 0,
             sources: BTreeMap::new(),
+            isolated: false,
             at: clock::now().wall,
         }
     }

@@ -75,6 +75,7 @@ impl Daemon {
             seed,
             revision: saved.revision,
             members: saved.members.clone(),
+            is_isolated: saved.is_isolated,
         };
         let mut daemon = Self {
             gossip: (!options.omits_gossip).then(|| Protocol::new(&options.config, seed, now)),
@@ -259,7 +260,12 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Cod
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
     let mut detector = Detector::new(options, Description { node, outlives_daemon: true }, now.instant);
-    saved.members.iter().for_each(|(name, member)| detector.set_member(name, &hosts(member), now.instant));
+    for (name, member) in &saved.members {
+        detector.set_member(name, &hosts(member), now.instant);
+        if member.is_up() && member.evidence.answered {
+            detector.restore_member(name, member.incarnation);
+        }
+    }
     let mut codec = Codec::new(DETECTOR_PORT, now.wall);
     codec.set_secrets("shop", &["secret"]);
     (detector, codec)

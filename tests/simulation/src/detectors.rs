@@ -165,6 +165,15 @@ impl Detectors {
         }
     }
 
+    /// Restarts a daemon with its saved state, in which all nodes are up.
+    pub fn restore(&mut self, node: usize) {
+        self.set(node, Machine::Killed);
+        self.set(node, Machine::Running);
+        for name in Vec::from_iter(self.nodes.iter().map(|member| member.name.clone())) {
+            self.nodes[node].detector.restore_member(&name, None);
+        }
+    }
+
     /// Changes the description of a node.
     pub fn describe(&mut self, node: usize, value: &str, outlives_daemon: bool) {
         let described = Node::new(self.nodes[node].name.clone()).attribute("key", value);

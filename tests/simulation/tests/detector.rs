@@ -128,6 +128,18 @@ fn a_daemon_next_to_a_checked_application_has_time_to_restart() {
 }
 
 #[test]
+fn a_saved_member_has_time_to_restart_together_with_its_observer_unless_its_machine_is_off() {
+    for (machine, limit) in [(Machine::Killed, ms(4_000)), (Machine::Off, ms(700))] {
+        let mut cluster = Detectors::new(1, 2);
+        cluster.set(1, machine);
+        cluster.restore(0);
+        cluster.run_for(limit);
+        assert_eq!(cluster.findings, []);
+        cluster.run_until(ms(1_000), |cluster| !cluster.findings.is_empty());
+    }
+}
+
+#[test]
 fn a_last_survivor_reports_all_others() {
     for (seed, size) in SEEDS.flat_map(|seed| [(seed, 3), (seed, 30)]) {
         let mut cluster = Detectors::new(seed, size);

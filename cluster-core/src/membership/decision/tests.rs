@@ -88,7 +88,14 @@ fn check_up(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) -> Outc
     };
     rule("9: a dead or damped member is not up", is_judged, !is_up)?;
     let serves = statements().all(|it| it == Service::default());
-    rule("4: a living member that serves is up", has_proof && serves && !is_judged, is_up)?;
+    let is_undescribed = facts.has_connector && evidence.probe == Probe::Pending && !facts.has_heartbeats;
+    let is_undescribed = is_undescribed && !facts.was_up;
+    rule("4: a connection waits for the first probe", is_undescribed, !is_up)?;
+    rule(
+        "4: a living member that serves is up",
+        has_proof && serves && !is_judged && !is_undescribed,
+        is_up,
+    )?;
     rule("an up member has no reason", is_up, decision.reason.is_none())
 }
 
@@ -102,6 +109,11 @@ fn check_other_states(evidence: &Evidence<'_>, facts: &Facts, decision: &Decisio
         state != MemberState::Down || code.is_some()
     })?;
     rule("a terminating member is leaving", facts.is_terminating, code == Some(ReasonCode::Terminating))?;
+    let has_gone =
+        evidence.description.readiness == Readiness::Left && matches!(evidence.probe, Probe::Dead { .. });
+    rule("1: a node that left is leaving only until its daemon ends", has_gone && !facts.is_terminating, {
+        state != MemberState::Leaving
+    })?;
     let is_judged_alone = facts.answers && !facts.is_terminating;
     let is_judged_alone = is_judged_alone && evidence.sources.iter().all(|it| it.service.failure.is_none());
     match evidence.description {

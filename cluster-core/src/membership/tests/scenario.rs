@@ -189,6 +189,7 @@ impl Scenario {
         let options = MembershipOptions {
             revision: before.revision,
             members: before.members,
+            is_isolated: before.is_isolated,
             local: Some(node("me")),
             seed: 8,
         };

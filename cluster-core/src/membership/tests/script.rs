@@ -212,7 +212,7 @@ pub(super) fn connector(id: ConnectorId) -> &'static str {
     if Some(id) == TCP { "tcp" } else { "erl" }
 }
 
-fn outcome(outcome: &Result<(), &'static str>) -> String {
+fn shown(outcome: Result<(), &'static str>) -> String {
     match outcome {
         Ok(()) => "ok".to_owned(),
         Err(RETAINED) => RETAINED.to_owned(),
@@ -268,9 +268,9 @@ impl fmt::Display for Op {
                 let verb = if matches!(self, Self::List(..)) { "lists" } else { "reports" };
                 write!(f, "{} {verb} [{nodes}]{}", connector(*id), generation(number))
             }
-            Self::NoList(id, result) => write!(f, "{} gives no list, {}", connector(*id), outcome(result)),
+            Self::NoList(id, result) => write!(f, "{} gives no list, {}", connector(*id), shown(*result)),
             Self::Answer(id, node, result) => {
-                write!(f, "{} answers {node} {}", connector(*id), outcome(result))
+                write!(f, "{} answers {node} {}", connector(*id), shown(*result))
             }
             Self::Started(id) => write!(f, "{} starts", connector(*id)),
             Self::Stopped(id) => write!(f, "{} stops", connector(*id)),
@@ -281,7 +281,7 @@ impl fmt::Display for Op {
             }
             Self::AnswerAll(id, None) => write!(f, "{} will be silent", connector(*id)),
             Self::AnswerAll(id, Some(result)) => {
-                write!(f, "{} will answer {}", connector(*id), outcome(result))
+                write!(f, "{} will answer {}", connector(*id), shown(*result))
             }
             Self::Local(node) => write!(f, "local {node}"),
             Self::Presence(Ok(())) => f.write_str("present"),

@@ -654,6 +654,13 @@ fn an_application_fails_its_check_or_drains() {
         cluster.check("a:leaving");
         cluster.answer_probes("a");
         cluster.check("a");
+
+        // The connections to new members are faster than their first answers.
+        cluster.accept("b c");
+        cluster.list("a b c");
+        cluster.answer_probes("b! c#");
+        cluster.check("a b:leaving c:discovered");
+        assert_eq!(cluster.count(EventKind::NodeUp, "b") + cluster.count(EventKind::NodeUp, "c"), 0);
     }
 }
 
@@ -719,6 +726,11 @@ fn a_listed_node_has_never_run() {
     cluster.wait(7_200);
     cluster.check("a b:discovered");
     assert_eq!(cluster.code("b"), Some(ReasonCode::Unanswered));
+    cluster.events.clear();
+    cluster.restart();
+    cluster.list("a b");
+    cluster.conclude("b", Unanswered);
+    assert_eq!(cluster.count(EventKind::NodeUpdated, "b"), 0);
     cluster.use_detector(false);
     cluster.check("a b");
 }
@@ -817,6 +829,22 @@ fn two_starts_of_one_name_overlap() {
     cluster.check_no_events();
     cluster.conclude("a/2", Unreachable);
     cluster.check("a:down");
+
+    // After a restart of the daemon, the earlier start is the first to send a heartbeat.
+    for has_detector in [false, true] {
+        let mut cluster = Scenario::with_heartbeats(NONE, "a/2");
+        cluster.use_detector(has_detector);
+        cluster.restart();
+        cluster.listen();
+        cluster.events.clear();
+        cluster.beat("a/1!");
+        cluster.leave("a/1");
+        cluster.wait(9);
+        cluster.check_no_events();
+        // The later start has ended in the meantime.
+        cluster.wait(2);
+        cluster.check("a:leaving");
+    }
 }
 
 #[test]
@@ -838,6 +866,8 @@ fn the_daemon_is_cut_off() {
         // The last peer leaves.
         cluster.answer_probes("b/1$");
         cluster.conclude("b/1", Stopped);
+        assert!(!is_isolated(&cluster));
+        cluster.restart();
         assert!(!is_isolated(&cluster));
     }
 

@@ -199,7 +199,7 @@ impl World {
         let now = self.now();
         let before = &self.membership;
         let Snapshot { revision, members, .. } = before.snapshot();
-        let options = MembershipOptions { revision, members, seed: 8, local: None };
+        let options = MembershipOptions { revision, members, seed: 8, ..MembershipOptions::default() };
         let mut membership = Membership::new(options, now);
         let mut running = Vec::new();
         for (id, connector) in &before.connectors {

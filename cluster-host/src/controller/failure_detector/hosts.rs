@@ -34,6 +34,10 @@ impl Hosts {
         self.members.iter().map(|(name, entry)| (name, entry.resolved.as_slice()))
     }
 
+    pub(super) fn contains(&self, name: &NodeName) -> bool {
+        self.members.contains_key(name)
+    }
+
     /// Adds or updates a member. Returns its addresses so far, if its hosts have changed and it has any. The
     /// first probe decides about a saved member, so it must not begin before the lookup has ended.
     pub(super) fn set(&mut self, member: &Member) -> Option<Vec<IpAddr>> {

@@ -4,6 +4,7 @@ mod hosts;
 mod socket;
 
 use std::{
+    collections::BTreeMap,
     io::ErrorKind,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -45,6 +46,8 @@ pub(crate) struct FailureDetector {
     /// `None` until the local node can be described.
     detector: Option<Detector>,
     hosts: Hosts,
+    /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
+    restored: BTreeMap<NodeName, Option<u64>>,
     connections: JoinSet<Option<(NodeId, PortState)>>,
     /// Results that the controller has not taken yet.
     observations: Vec<(NodeName, Observation)>,
@@ -79,6 +82,7 @@ impl FailureDetector {
             codec,
             detector: None,
             hosts: Hosts::default(),
+            restored: BTreeMap::new(),
             connections: JoinSet::new(),
             observations: Vec::new(),
             refresh_at: now.instant + REFRESH_INTERVAL,
@@ -105,14 +109,14 @@ impl FailureDetector {
             detector.set_local(local, now);
         } else {
             let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
-            let detector = self.detector.insert(Detector::new(
-                Options { timeout, port, seed: fastrand::u64(..) },
-                local,
-                now,
-            ));
+            self.detector =
+                Some(Detector::new(Options { timeout, port, seed: fastrand::u64(..) }, local, now));
             // A member without addresses follows with its next lookup.
             let resolved = self.hosts.iter().filter(|(_, hosts)| !hosts.is_empty());
-            resolved.for_each(|(name, hosts)| detector.set_member(name, hosts, now));
+            for (name, hosts) in Vec::from_iter(resolved.map(|(name, hosts)| (name.clone(), hosts.to_vec())))
+            {
+                self.set_hosts(&name, &hosts);
+            }
         }
         self.flush();
     }
@@ -120,11 +124,15 @@ impl FailureDetector {
     /// Follows a change of a member. `None` means that it was removed.
     pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
         if let Some(member) = member.filter(|member| !member.is_self) {
+            if member.is_up() && member.evidence.answered && !self.hosts.contains(name) {
+                self.restored.insert(name.clone(), member.incarnation);
+            }
             if let Some(hosts) = self.hosts.set(member) {
                 self.set_hosts(name, &hosts);
             }
         } else {
             self.hosts.remove(name);
+            self.restored.remove(name);
             if let Some(detector) = &mut self.detector {
                 detector.remove_member(name, clock::now().instant);
             }
@@ -134,6 +142,9 @@ impl FailureDetector {
     fn set_hosts(&mut self, name: &NodeName, hosts: &[IpAddr]) {
         if let Some(detector) = &mut self.detector {
             detector.set_member(name, hosts, clock::now().instant);
+            if let Some(incarnation) = self.restored.remove(name) {
+                detector.restore_member(name, incarnation);
+            }
         }
     }
 
