@@ -43,7 +43,9 @@ fn check_pause(arguments: &[&str], options: &str) {
 
     wait_formed(healthy.iter().chain([&paused]));
     for Pair { beam, .. } in &healthy {
-        assert_eq!(beam.eval("global:sync()."), "ok");
+        // Waits until each `global` has handled its earlier messages. `global:sync()` has hung here with OTP 25;
+        // erlang/otp#6524 reports such hangs after nodes reconnect.
+        assert_eq!(beam.eval("element(2, rpc:multicall(global, info, []))."), "[]");
         let lost = beam.nodedowns();
         assert!(
             lost.iter().all(|line| line.contains(PAUSED)),
