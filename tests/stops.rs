@@ -133,6 +133,24 @@ fn draining_ends_if_the_application_restarts_between_two_checks() {
 }
 
 #[test]
+fn a_new_start_drains_although_no_check_has_found_it_yet() {
+    let mut pair = Pair::start("1h");
+    for checks in [2, 1] {
+        pair.sidecar.cli("drain");
+        // After the check at the start of the daemon, each request causes one.
+        let application = pair.application.take().unwrap();
+        application.incoming().take(checks).for_each(drop);
+        drop(application);
+        pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    }
+    pair.sidecar.cli("drain");
+    drop(pair.application.as_ref().unwrap().accept());
+    pair.sidecar.cli("attributes role=new");
+    pair.wait_member("leaving", &json!({ "role": "new" }));
+    assert_eq!(pair.observer.view().events_of("node_up", B).count(), 1);
+}
+
+#[test]
 fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
     let mut pair = Pair::start("50ms");
     pair.sidecar.cli("attributes role=old");

@@ -81,8 +81,9 @@ impl Controller {
     fn apply_check(&mut self, config: Option<&CheckConfig>) {
         if self.checker.as_ref().map(|checker| &checker.config) != config {
             self.ctx.local_node.replace_check();
+            let node = &self.ctx.local_node;
             self.checker =
-                config.map(|config| Checker::start(config.clone(), self.ctx.local_node.has_passed()));
+                config.map(|config| Checker::start(config.clone(), node.has_passed(), node.draining()));
         }
         if config.is_none() {
             self.ctx.local_node.remove_check();

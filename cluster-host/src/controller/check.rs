@@ -43,16 +43,20 @@ pub(super) enum CheckEvent {
     /// The application has ended. Only a refused connection makes the time of that `is_certain`. The failure of
     /// a command may have other causes, and a new socket is found only when the next start already runs.
     Ended { is_certain: bool },
-    /// The check passes for the first time, or after the end of the application.
-    Started,
+    /// The check passes for the first time, or after the end of the application. `ends` is the draining that
+    /// began before this start.
+    Started { ends: Draining },
 }
+
+/// Number of the last request to drain, while the node drains.
+pub(super) type Draining = Option<u64>;
 
 /// A running check. It ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Checker {
     pub(super) config: CheckConfig,
     events: mpsc::Receiver<CheckEvent>,
-    is_draining: watch::Sender<bool>,
+    draining: watch::Sender<Draining>,
     _task: JoinSet<Option<()>>,
 }
 
@@ -64,18 +68,17 @@ struct Failure {
 
 impl Checker {
     /// Starts the check. Unless the application `has_passed` before, the first failure counts.
-    pub(super) fn start(config: CheckConfig, has_passed: bool) -> Self {
+    pub(super) fn start(config: CheckConfig, has_passed: bool, draining: Draining) -> Self {
         let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
-        let (is_draining, receiver) = watch::channel(false);
+        let (draining, receiver) = watch::channel(draining);
         task.spawn(repeat(config.clone(), has_passed, receiver, sender));
-        Self { config, events, is_draining, _task: task }
+        Self { config, events, draining, _task: task }
     }
 
-    /// Sets whether the node drains. Its application may then restart between two checks, which only its
-    /// listening sockets show.
-    pub(super) fn set_draining(&self, is_draining: bool) {
-        self.is_draining.send_if_modified(|old| std::mem::replace(old, is_draining) != is_draining);
+    /// Follows the draining of the node. Each request causes a check, which shows the start that it is about.
+    pub(super) fn set_draining(&self, draining: Draining) {
+        self.draining.send_if_modified(|old| std::mem::replace(old, draining) != draining);
     }
 
     /// Waits for the next event. It is cancel safe.
@@ -93,7 +96,7 @@ pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
 async fn repeat(
     config: CheckConfig,
     has_passed: bool,
-    mut is_draining: watch::Receiver<bool>,
+    mut draining: watch::Receiver<Draining>,
     events: mpsc::Sender<CheckEvent>,
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
@@ -102,23 +105,20 @@ async fn repeat(
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
-    let mut sockets = BTreeSet::new();
+    let (mut current, mut sockets) = (*draining.borrow(), BTreeSet::new());
     loop {
-        let tick = tokio::select! {
-            biased;
-            Ok(()) = is_draining.changed() => None,
-            now = ticks.tick() => Some(now),
+        let now = tokio::select! {
+            Ok(()) = draining.changed() => Instant::now(),
+            now = ticks.tick() => now,
         };
-        let found = if *is_draining.borrow() { listening_sockets(&config).await } else { BTreeSet::new() };
-        let Some(now) = tick else {
-            sockets = found;
-            continue;
-        };
-        if !found.is_empty() {
-            if !sockets.is_empty() && found.is_disjoint(&sockets) {
-                events.send(CheckEvent::Ended { is_certain: false }).await.ok()?;
-                is_running = Some(false);
-            }
+        let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
+        // A draining application often restarts between two checks, which only its sockets show.
+        let found = if current.is_some() { listening_sockets(&config).await } else { BTreeSet::new() };
+        if !found.is_empty() && !sockets.is_empty() && found.is_disjoint(&sockets) {
+            events.send(CheckEvent::Ended { is_certain: false }).await.ok()?;
+            is_running = Some(false);
+        }
+        if !found.is_empty() || current.is_none() {
             sockets = found;
         }
         let result = attempt(&config, config.timeout.get()).await;
@@ -126,8 +126,11 @@ async fn repeat(
         let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
         let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
         if (has_ended || result.is_ok()) && is_running.replace(result.is_ok()) != Some(result.is_ok()) {
-            let event =
-                if has_ended { CheckEvent::Ended { is_certain: is_refused } } else { CheckEvent::Started };
+            let event = if has_ended {
+                CheckEvent::Ended { is_certain: is_refused }
+            } else {
+                CheckEvent::Started { ends: previous }
+            };
             events.send(event).await.ok()?;
         }
         let result = result.map_err(|failure| {

@@ -15,7 +15,7 @@ use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
-use super::check::{CheckEvent, CheckResult};
+use super::check::{CheckEvent, CheckResult, Draining};
 use crate::config::{ATTRIBUTES_MAX, attribute_error, description_bytes};
 
 /// Why a change of the local node was refused. Nothing has changed then.
@@ -45,6 +45,8 @@ pub(crate) struct LocalNodeTracker {
     /// Whether the application is a process of its own that neither started the daemon nor embeds it.
     is_sidecar: bool,
     run: Run,
+    /// Number of requests to drain so far.
+    drains: u64,
     /// Connectors that attach to the node, and have not reported it yet.
     awaited: BTreeSet<ConnectorId>,
 }
@@ -79,7 +81,7 @@ impl LocalNodeTracker {
     pub(crate) fn new(local: LocalNode) -> Self {
         let (reports, configured, overrides) = (BTreeMap::new(), local.attributes.clone(), BTreeMap::new());
         let (check, run, awaited) = (CheckState::Unconfigured, Run::Unseen, BTreeSet::new());
-        Self { local, reports, configured, overrides, check, is_sidecar: false, run, awaited }
+        Self { local, reports, configured, overrides, check, is_sidecar: false, run, drains: 0, awaited }
     }
 
     /// Continues with the draining and the attributes that the node had before the restart of the daemon.
@@ -112,7 +114,7 @@ impl LocalNodeTracker {
             // A connector has better evidence of a new start: the incarnation.
             _ if self.is_expected() => {}
             CheckEvent::Ended { is_certain } => self.handle_end(is_certain),
-            CheckEvent::Started => self.handle_start(),
+            CheckEvent::Started { ends } => self.handle_start(ends),
         }
         self.refresh();
     }
@@ -140,13 +142,14 @@ impl LocalNodeTracker {
         }
     }
 
-    fn handle_start(&mut self) {
+    fn handle_start(&mut self, ends: Draining) {
+        let ends_draining = ends.is_some() && ends == self.draining();
         match &self.run {
             Run::Left => return,
-            Run::Ended { stale } if self.local.leaving || !stale.is_empty() => {
-                info!(draining = self.local.leaving, attributes = ?stale, "the application has started again; its changes end");
+            Run::Ended { stale } if ends_draining || !stale.is_empty() => {
+                info!(draining = ends_draining, attributes = ?stale, "the application has started again; its changes end");
                 self.overrides.retain(|key, _| !stale.contains(key));
-                self.local.leaving = false;
+                self.local.leaving &= !ends_draining;
             }
             _ => {}
         }
@@ -172,6 +175,10 @@ impl LocalNodeTracker {
         (self.local.leaving || !stale.is_empty()).then(|| stale.iter().cloned().collect())
     }
 
+    pub(super) fn draining(&self) -> Draining {
+        self.local.leaving.then_some(self.drains)
+    }
+
     /// Whether the node counts as passing its check.
     pub(super) fn has_passed(&self) -> bool {
         !matches!(self.check, CheckState::Pending { .. } | CheckState::Done(Err(_)))
@@ -191,6 +198,7 @@ impl LocalNodeTracker {
             next.overrides.insert(key, value);
         }
         next.local.leaving = update.draining.unwrap_or(self.local.leaving);
+        next.drains += u64::from(update.draining == Some(true));
         next.refresh();
         // The configuration may have more, if nothing sends it in a datagram.
         let (bytes, count) = (description_bytes(&next.local), next.local.attributes.len());
@@ -266,7 +274,7 @@ impl LocalNodeTracker {
             if incarnation != 0 && std::mem::replace(&mut self.local.incarnation, incarnation) != incarnation
             {
                 self.handle_end(true);
-                self.handle_start();
+                self.handle_start(self.draining());
             } else if self.run != Run::Left {
                 // Only the connector had lost the node.
                 self.run = Run::Running;
@@ -479,11 +487,11 @@ mod tests {
     #[test]
     fn a_command_that_passes_again_ends_draining_and_keeps_the_attributes() {
         let mut tracker = tracker();
-        tracker.handle_check(CheckEvent::Started);
+        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() });
         tracker.update(NodeUpdate::attributes([("role", Some("api"))])).unwrap();
         tracker.update(NodeUpdate::draining(true)).unwrap();
         tracker.handle_check(CheckEvent::Ended { is_certain: false });
-        tracker.handle_check(CheckEvent::Started);
+        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() });
         assert_eq!((tracker.local().leaving, tracker.local().attributes.len()), (false, 1));
     }
 
