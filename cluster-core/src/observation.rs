@@ -78,7 +78,7 @@ impl Liveness {
             Self::Stopped => ReasonCode::Stopped.because("the failure detector finds that its daemon has ended"),
             Self::Frozen => ReasonCode::Frozen
                 .because("the failure detector finds that its daemon does not answer")
-                .with_help("if the daemon is not frozen, check its secret and its clock"),
+                .with_help("if the daemon is not frozen, check its secret"),
         })
     }
 }

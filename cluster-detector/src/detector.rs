@@ -119,6 +119,11 @@ impl Detector {
         self.peers.get(NodeId::of(name)).is_some_and(Peer::is_alive)
     }
 
+    /// Returns the addresses of the members that answer.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.peers.alive().iter().filter_map(|id| self.peers.get(*id)?.address)
+    }
+
     /// Changes [`Options::timeout`].
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.options.timeout = timeout;
@@ -493,7 +498,7 @@ impl Detector {
 
     /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
     fn send_copy(&mut self, body: Body, copies: u8) {
-        let addresses = self.peers.alive().iter().filter_map(|id| self.peers.get(*id)?.address).collect();
+        let addresses = self.addresses().collect();
         if copies > 1 {
             self.broadcasts.push((body.clone(), copies - 1));
         }

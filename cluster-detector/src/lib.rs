@@ -16,14 +16,13 @@
 //! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
 //!    later one answers, as in memberlist.
 //!
-//! [`Detector`] is the state machine, and [`Codec`] turns its messages into authenticated datagrams.
+//! [`Detector`] is the state machine, and [`Sessions`] carries its messages in encrypted datagrams.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
 //! [Lifeguard]: https://arxiv.org/abs/1707.00788
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
-mod codec;
 mod detector;
 mod digest;
 #[cfg(fuzzing)]
@@ -31,11 +30,12 @@ pub mod fuzz;
 mod message;
 mod peers;
 mod probe;
+mod session;
 
 pub use self::{
-    codec::{Codec, DATAGRAM_BYTES_MAX, DESCRIPTION_BYTES_MAX, Rejection},
     detector::{Detector, Options, Output},
-    message::{Description, Message, NodeId},
+    message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     peers::PORTS,
     probe::PortState,
+    session::{DATAGRAM_BYTES_MAX, Rejection, Sessions},
 };

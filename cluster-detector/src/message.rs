@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 
+/// Maximum size of the name, the addresses and the attributes of a node, as
+/// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
+/// failed check and for headers, also those of gossip.
+pub const DESCRIPTION_BYTES_MAX: usize = 900;
+
 /// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
 /// messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -22,7 +27,7 @@ pub struct Description {
     pub outlives_daemon: bool,
 }
 
-/// Message of one failure detector to another. [`Codec`](crate::Codec) encodes it.
+/// Message of one failure detector to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     pub(crate) sender: NodeId,
@@ -76,6 +81,21 @@ pub(crate) enum Body {
 pub(crate) struct Conclusion {
     pub(crate) liveness: Liveness,
     pub(crate) incarnation: Option<u64>,
+}
+
+impl Message {
+    /// Returns the message in the format of postcard.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        // Postcard fails only for a sequence of unknown length.
+        postcard::to_stdvec(self).unwrap_or_default()
+    }
+
+    /// Reads the result of [`Message::encode`]. Returns `None` for other bytes.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
 }
 
 impl NodeId {

@@ -1,4 +1,4 @@
-//! Protection of UDP datagrams with a shared secret. `authenticated_gossip` and the failure detector use it.
+//! Protection of UDP datagrams with a shared secret. `authenticated_gossip` uses it.
 //!
 //! [`Cipher`] encrypts and authenticates. Against recorded datagrams, put [`ReplayGuard::next_timestamp`] in
 //! each plaintext, and pass it to [`ReplayGuard::check`] at the receiver.

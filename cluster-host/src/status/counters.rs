@@ -28,7 +28,8 @@ pub(crate) const EVENT_KINDS: [EventKind; 7] = [
 ];
 
 /// Labels of [`DatagramResult`], in its order.
-const DATAGRAM_RESULTS: [&str; 6] = ["sent", "unsent", "accepted", "unreadable", "duplicate", "clock_skew"];
+const DATAGRAM_RESULTS: [&str; 7] =
+    ["sent", "unsent", "accepted", "handshake", "unreadable", "duplicate", "unknown_session"];
 
 /// The result of sending or receiving a datagram of the failure detector.
 #[derive(Debug, Clone, Copy)]
@@ -36,9 +37,10 @@ pub(crate) enum DatagramResult {
     Sent,
     Unsent,
     Accepted,
+    Handshake,
     Unreadable,
     Duplicate,
-    ClockSkew,
+    UnknownSession,
 }
 
 /// The counters of one host.

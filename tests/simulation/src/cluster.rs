@@ -11,7 +11,7 @@ use cluster_core::{
     Event, EventKind, MemberState, NodeName, Now, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
-use cluster_detector::PortState;
+use cluster_detector::{Message, PortState};
 use cluster_sdk::LocalNode;
 
 use crate::{
@@ -459,8 +459,10 @@ impl Cluster {
             }
             Input::Probe(Datagram { from, content }) => {
                 machine.received += 1;
-                if let Some((detector, codec)) = &mut daemon.detector
-                    && let Ok((from, message)) = codec.open(from.into(), &content, now.wall)
+                if let Some((detector, sessions)) = &mut daemon.detector
+                    && let Ok(Some((from, message))) =
+                        sessions.receive((from, DETECTOR_PORT).into(), &content, now.instant)
+                    && let Some(message) = Message::decode(&message)
                 {
                     detector.handle_message(from, message, now.instant);
                 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    iter,
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -13,7 +14,7 @@ use cluster_core::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, TopologySpec,
     },
 };
-use cluster_detector::{Codec, Description, Detector, NodeId, Output};
+use cluster_detector::{Description, Detector, NodeId, Output, Sessions};
 use cluster_sdk::{LocalNode, RegistryProtocol};
 use strategy_gossip::protocol::Protocol;
 
@@ -24,6 +25,7 @@ use crate::{
 
 const TCP: ConnectorId = ConnectorId(1);
 pub(crate) const DETECTOR_PORT: u16 = 7950;
+const RETAIN_INTERVAL: Duration = Duration::from_secs(5);
 const REGISTRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A daemon from its start to its end.
@@ -32,7 +34,9 @@ pub(crate) struct Daemon {
     pub(crate) gossip: Option<Protocol>,
     pub(crate) registry: Option<RegistryProtocol>,
     pub(crate) membership: Membership,
-    pub(crate) detector: Option<(Detector, Codec)>,
+    pub(crate) detector: Option<(Detector, Sessions)>,
+    /// Next time at which idle sessions are dropped.
+    retain_at: Instant,
     local: LocalNode,
     pub(crate) rules: Rules,
     /// Hosts with a connection.
@@ -82,6 +86,7 @@ impl Daemon {
             registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
             detector: node(&local).filter(|_| options.detects).map(|node| detector(node, &saved, seed, now)),
+            retain_at: now.instant,
             local,
             rules: Rules::new(saved, now.instant),
             connections: BTreeSet::new(),
@@ -225,19 +230,28 @@ impl Daemon {
     /// Passes the results of the failure detector to the membership. Returns its packets.
     pub(crate) fn follow_detector(&mut self, now: Now) -> Vec<Probe> {
         let mut probes = Vec::new();
-        while let Some((detector, codec)) = &mut self.detector
+        while let Some((detector, sessions)) = &mut self.detector
             && let Some(output) = detector.poll_output()
         {
             match output {
                 Output::Send(destinations, message) => {
-                    let datagram = codec.seal(&message, now.wall).unwrap_or_default();
-                    probes.extend(destinations.into_iter().map(|to| Probe::Datagram(to, datagram.clone())));
+                    let message = message.encode();
+                    for to in destinations {
+                        sessions.send(to, &message, now.instant);
+                    }
                 }
                 Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
                 Output::Observed(name, observation) => {
                     self.rules.handle_observation(&name, &observation);
                     self.membership.handle_observation(&name, observation, now);
                 }
+            }
+        }
+        if let Some((detector, sessions)) = &mut self.detector {
+            probes.extend(iter::from_fn(|| sessions.poll_transmit()).map(|(to, it)| Probe::Datagram(to, it)));
+            if now.instant >= self.retain_at {
+                self.retain_at = now.instant + RETAIN_INTERVAL;
+                sessions.retain(detector.addresses(), now.instant);
             }
         }
         probes
@@ -256,7 +270,7 @@ impl Daemon {
     }
 }
 
-fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Codec) {
+fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Sessions) {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
     let mut detector = Detector::new(options, Description { node, outlives_daemon: true }, now.instant);
@@ -266,9 +280,9 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Cod
             detector.restore_member(name, member.incarnation);
         }
     }
-    let mut codec = Codec::new(DETECTOR_PORT, now.wall);
-    codec.set_secrets("shop", &["secret"]);
-    (detector, codec)
+    let mut sessions = Sessions::new("shop", DETECTOR_PORT, seed);
+    sessions.set_secrets(&["secret"]);
+    (detector, sessions)
 }
 
 fn hosts(member: &Member) -> Vec<IpAddr> {

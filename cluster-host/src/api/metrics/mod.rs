@@ -97,7 +97,7 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
     );
     metrics.counter(
         "cluster_failure_detector_datagrams_total",
-        "Datagrams of the failure detector: sent, unsent, accepted, unreadable, duplicate or clock_skew.",
+        "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate or unknown_session.",
         counters.datagrams().map(|(result, count)| ([("result", result)], count)),
     );
     let refused = counters.is_refused.load(Relaxed);

@@ -13,9 +13,9 @@ use std::{
 
 use cluster_core::{Member, NodeName, Observation, Reason};
 use cluster_detector::{
-    Codec, DATAGRAM_BYTES_MAX, Description, Detector, NodeId, Options, Output, PORTS, PortState, Rejection,
+    DATAGRAM_BYTES_MAX, Description, Detector, Message, NodeId, Options, Output, PORTS, PortState, Rejection,
+    Sessions,
 };
-use cluster_sdk::datagram::ReplayError;
 use tokio::{
     net::TcpStream,
     task::JoinSet,
@@ -40,9 +40,10 @@ const CONNECTIONS_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     config: FailureDetectorConfig,
-    cluster: String,
     sockets: Sockets,
-    codec: Codec,
+    sessions: Sessions,
+    /// Current reading of the secrets. A file system can hang, so it has a thread of its own.
+    secrets: JoinSet<Result<Vec<String>, Reason>>,
     /// `None` until the local node can be described.
     detector: Option<Detector>,
     hosts: Hosts,
@@ -73,13 +74,13 @@ impl FailureDetector {
                 .with_help("set `port` or `bind` in [failure_detector]")
         })?;
         info!(address = %sockets.address, "failure detector started");
-        let mut codec = Codec::new(sockets.address.port(), now.wall);
-        codec.set_secrets(cluster, &secrets);
+        let mut sessions = Sessions::new(cluster, sockets.address.port(), fastrand::u64(..));
+        sessions.set_secrets(&secrets);
         Ok(Self {
             config: config.clone(),
-            cluster: cluster.to_owned(),
             sockets,
-            codec,
+            sessions,
+            secrets: JoinSet::new(),
             detector: None,
             hosts: Hosts::default(),
             restored: BTreeMap::new(),
@@ -160,6 +161,7 @@ impl FailureDetector {
                 _ready = self.sockets.udp.readable() => {}
                 () = sleep_until(due.into()) => {}
                 accepted = self.sockets.tcp.accept(), if self.is_accepting => self.is_accepting = accepted.is_ok(),
+                Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
                 (name, hosts) = self.hosts.next() => self.set_hosts(&name, &hosts),
                 Some(joined) = self.connections.join_next() => {
                     if let (Ok(Some((id, port))), Some(detector)) = (joined, &mut self.detector) {
@@ -186,17 +188,20 @@ impl FailureDetector {
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         for _ in 0..BATCH_DATAGRAMS_MAX {
             let Ok((bytes, from)) = self.sockets.udp.try_recv_from(&mut buffer) else { return false };
-            let now = clock::now();
-            let result = match self.codec.open(from.ip(), buffer.get(..bytes).unwrap_or_default(), now.wall) {
-                Ok((from, message)) => {
-                    if let Some(detector) = &mut self.detector {
-                        detector.handle_message(from, message, now.instant);
-                    }
-                    DatagramResult::Accepted
+            let now = clock::now().instant;
+            let result = match self.sessions.receive(from, buffer.get(..bytes).unwrap_or_default(), now) {
+                Ok(Some((from, message))) => {
+                    Message::decode(&message).map_or(DatagramResult::Unreadable, |message| {
+                        if let Some(detector) = &mut self.detector {
+                            detector.handle_message(from, message, now);
+                        }
+                        DatagramResult::Accepted
+                    })
                 }
+                Ok(None) => DatagramResult::Handshake,
                 Err(Rejection::Unreadable) => DatagramResult::Unreadable,
-                Err(Rejection::Replay(ReplayError::Duplicate)) => DatagramResult::Duplicate,
-                Err(Rejection::Replay(ReplayError::ClockSkew)) => DatagramResult::ClockSkew,
+                Err(Rejection::Duplicate) => DatagramResult::Duplicate,
+                Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
             };
             self.counters.datagram(result);
         }
@@ -208,14 +213,9 @@ impl FailureDetector {
         while let Some(output) = self.detector.as_mut().and_then(Detector::poll_output) {
             match output {
                 Output::Send(destinations, message) => {
-                    let Some(datagram) = self.codec.seal(&message, clock::now().wall) else { continue };
+                    let (message, now) = (message.encode(), clock::now().instant);
                     for to in destinations {
-                        let is_sent = self.sockets.send(&datagram, to).is_ok();
-                        self.counters.datagram(if is_sent {
-                            DatagramResult::Sent
-                        } else {
-                            DatagramResult::Unsent
-                        });
+                        self.sessions.send(to, &message, now);
                     }
                 }
                 Output::Connect(id, address) if self.connections.len() < CONNECTIONS_MAX => {
@@ -225,21 +225,34 @@ impl FailureDetector {
                 Output::Observed(name, observation) => self.observations.push((name, observation)),
             }
         }
+        while let Some((to, datagram)) = self.sessions.poll_transmit() {
+            let is_sent = self.sockets.send(&datagram, to).is_ok();
+            self.counters.datagram(if is_sent { DatagramResult::Sent } else { DatagramResult::Unsent });
+        }
     }
 
     fn refresh(&mut self, now: Instant) {
         (self.refresh_at, self.is_accepting) = (now + REFRESH_INTERVAL, true);
-        self.read_secrets();
+        if self.secrets.is_empty() {
+            self.read_secrets();
+        }
+        self.sessions.retain(self.detector.iter().flat_map(Detector::addresses), now);
         let is_silent =
             |name: &&NodeName| self.detector.as_ref().is_some_and(|detector| !detector.is_alive(name));
         let silent: Vec<_> = self.hosts.iter().map(|(name, _)| name).filter(is_silent).cloned().collect();
         silent.iter().for_each(|name| self.hosts.resolve(name));
     }
 
+    /// Begins to read the secrets. The result of an earlier reading is dropped.
     fn read_secrets(&mut self) {
-        let secrets = self.config.secrets();
-        match &secrets {
-            Ok(secrets) => self.codec.set_secrets(&self.cluster, secrets),
+        let config = self.config.clone();
+        self.secrets.detach_all();
+        self.secrets.spawn_blocking(move || config.secrets());
+    }
+
+    fn handle_secrets(&mut self, secrets: &Result<Vec<String>, Reason>) {
+        match secrets {
+            Ok(secrets) => self.sessions.set_secrets(secrets),
             Err(_) if self.has_secret_error => {}
             Err(reason) => {
                 warn!(

@@ -1,0 +1,409 @@
+//! Encrypted sessions over UDP, in which a recorded datagram has no effect. They use no wall clock.
+//!
+//! The construction is that of [WireGuard], with the shared secret instead of static keys. A handshake of the
+//! [Noise] pattern `NNpsk0` gives fresh keys to both sides. Each message then has a counter, which the receiver
+//! accepts once. A daemon that has restarted answers a message of an unknown session with a *reset*. Like
+//! `INVALID_SPI` in [RFC 7296], it is not authenticated, so it only starts a new handshake.
+//!
+//! ```text
+//! "CHFD" 02 | 01 | handshake id | Noise message 1 with the port
+//! "CHFD" 02 | 02 | handshake id | Noise message 2 with the port and the session id
+//! "CHFD" 02 | 03 | session id   | counter | encrypted message
+//! "CHFD" 02 | 04 | session id
+//! ```
+//!
+//! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
+//! [Noise]: https://noiseprotocol.org/noise.html
+//! [RFC 7296]: https://www.rfc-editor.org/rfc/rfc7296#section-2.21.4
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fmt,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use sha2::{Digest, Sha256};
+use snow::{Builder, HandshakeState, StatelessTransportState};
+
+/// Maximum size of a datagram. It fits in one packet on nearly all networks, also in a tunnel.
+pub const DATAGRAM_BYTES_MAX: usize = 1_400;
+
+const MAGIC: &[u8] = b"CHFD\x02";
+const INITIATION: u8 = 1;
+const RESPONSE: u8 = 2;
+const MESSAGE: u8 = 3;
+const RESET: u8 = 4;
+const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
+/// Size of the longer message of a handshake, rounded up.
+const HANDSHAKE_BYTES: usize = 64;
+const TAG_BYTES: usize = 16;
+
+/// Shortest time between two copies of an initiation. It is shorter than any round of a probe.
+const RETRY_AFTER: Duration = Duration::from_millis(10);
+/// Time without a datagram after which [`Sessions::retain`] may drop the sessions with an address.
+const IDLE_AFTER: Duration = Duration::from_mins(1);
+/// Maximum number of unfinished handshakes in each direction. A further one replaces the oldest.
+const HANDSHAKES_MAX: usize = 2_048;
+/// Maximum number of messages that wait for one handshake. A further one replaces the oldest.
+const WAITING_MAX: usize = 4;
+/// Maximum number of sessions, and of addresses with sessions.
+const SESSIONS_MAX: usize = 100_000;
+
+type Key = [u8; 32];
+
+/// Why a datagram is ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejection {
+    /// The datagram is damaged, or belongs to another secret, cluster or program.
+    Unreadable,
+    /// The datagram has arrived before, or is older than the last 128 of its session.
+    Duplicate,
+    /// The session is not known, usually because the local daemon has restarted. The sender receives a reset.
+    UnknownSession,
+}
+
+/// Sessions of one daemon with all others. After each input, take all datagrams with
+/// [`Sessions::poll_transmit`]. Only the keys of a handshake come from the random generator of the system.
+pub struct Sessions {
+    cluster: String,
+    keys: Vec<Key>,
+    port: u16,
+    /// Next id of a handshake or a session. Ids grow, so the first entry of a map is its oldest.
+    next_id: u64,
+    /// Handshakes that wait for a response, and their ids by address.
+    initiated: BTreeMap<u64, Handshake>,
+    initiated_to: BTreeMap<SocketAddr, u64>,
+    /// Sessions that wait for their first message. Until then, their initiation may be a recording.
+    responded: BTreeMap<u64, Session>,
+    established: BTreeMap<u64, Session>,
+    routes: BTreeMap<SocketAddr, Route>,
+    transmits: VecDeque<(SocketAddr, Vec<u8>)>,
+}
+
+struct Handshake {
+    to: SocketAddr,
+    key: Key,
+    state: HandshakeState,
+    initiation: Vec<u8>,
+    retry_at: Instant,
+    waiting: VecDeque<Vec<u8>>,
+}
+
+struct Session {
+    key: Key,
+    transport: StatelessTransportState,
+    /// Port at which the other daemon receives. It may send from another one.
+    port: u16,
+    counter: u64,
+    window: Window,
+    /// Whether a reset has arrived.
+    is_reset: bool,
+}
+
+/// Sessions with an address.
+struct Route {
+    /// Session of the last received message, which is used for sending.
+    current: u64,
+    /// If both sides begin a handshake at the same time, each may send in another session.
+    previous: Option<u64>,
+    used_at: Instant,
+}
+
+/// Counters that have arrived: the sliding window of RFC 4303, section 3.4.3.
+#[derive(Debug, Clone, Copy, Default)]
+struct Window {
+    highest: u64,
+    /// Bit `n` stands for the counter `highest - n`.
+    seen: u128,
+}
+
+impl Sessions {
+    /// Creates the sessions of a daemon that receives at `port`. They need [`Sessions::set_secrets`]. Give each
+    /// process another `seed`.
+    #[must_use]
+    pub fn new(cluster: &str, port: u16, seed: u64) -> Self {
+        Self {
+            cluster: cluster.to_owned(),
+            keys: Vec::new(),
+            port,
+            next_id: fastrand::Rng::with_seed(seed).u64(..u64::MAX / 2),
+            initiated: BTreeMap::new(),
+            initiated_to: BTreeMap::new(),
+            responded: BTreeMap::new(),
+            established: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            transmits: VecDeque::new(),
+        }
+    }
+
+    /// Replaces the secrets. The first one begins handshakes, and all of them are accepted. The sessions of a
+    /// removed secret end.
+    pub fn set_secrets(&mut self, secrets: &[impl AsRef<[u8]>]) {
+        // The prefix keeps the key apart from that of `gossip`, which is the plain hash of its secret.
+        let key = |secret| Sha256::new().chain_update(MAGIC).chain_update(secret).finalize().into();
+        let keys: Vec<Key> = secrets.iter().map(key).collect();
+        if keys != self.keys {
+            self.initiated.clear();
+            self.initiated_to.clear();
+            self.responded.retain(|_, session| keys.contains(&session.key));
+            self.established.retain(|_, session| keys.contains(&session.key));
+            self.keys = keys;
+        }
+    }
+
+    /// Sends a message to the daemon that receives at an address. Without a session, the message waits for a
+    /// handshake. Each further message repeats that handshake, so it needs no timer.
+    pub fn send(&mut self, to: SocketAddr, message: &[u8], now: Instant) {
+        if let Some(route) = self.routes.get_mut(&to)
+            && let Some(session) = self.established.get_mut(&route.current)
+        {
+            route.used_at = now;
+            self.transmits.extend(session.seal(route.current, message).map(|datagram| (to, datagram)));
+            if !session.is_reset {
+                return;
+            }
+        }
+        if let Some(Handshake { waiting, .. }) = self.connect(to, now) {
+            if waiting.len() >= WAITING_MAX {
+                waiting.pop_front();
+            }
+            waiting.push_back(message.to_vec());
+        }
+    }
+
+    /// Handles a datagram. If it has a message, returns the address at which its sender receives, and the
+    /// message.
+    ///
+    /// # Errors
+    /// [`Rejection`]. No session has changed then.
+    pub fn receive(
+        &mut self,
+        from: SocketAddr,
+        datagram: &[u8],
+        now: Instant,
+    ) -> Result<Option<(SocketAddr, Vec<u8>)>, Rejection> {
+        let mut from = from;
+        from.set_ip(from.ip().to_canonical());
+        let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
+        match kind {
+            INITIATION => self.handle_initiation(from, id, body).ok_or(Rejection::Unreadable)?,
+            RESPONSE => self.handle_response(id, body, now)?,
+            MESSAGE => return self.handle_message(from, id, body, now).map(Some),
+            RESET => self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true,
+            _ => return Err(Rejection::Unreadable),
+        }
+        Ok(None)
+    }
+
+    /// Returns the next datagram with its destination, and removes it.
+    pub fn poll_transmit(&mut self) -> Option<(SocketAddr, Vec<u8>)> {
+        self.transmits.pop_front()
+    }
+
+    /// Keeps a session with each of these addresses, so that a last message needs no handshake. Drops the other
+    /// sessions when they have been idle for a minute. Call it every few seconds.
+    pub fn retain(&mut self, addresses: impl IntoIterator<Item = SocketAddr>, now: Instant) {
+        let addresses = BTreeSet::from_iter(addresses);
+        self.routes.retain(|address, route| addresses.contains(address) || now < route.used_at + IDLE_AFTER);
+        let used = self.routes.values().flat_map(|route| route.previous.into_iter().chain([route.current]));
+        let used: BTreeSet<_> = used.collect();
+        self.established.retain(|id, _| used.contains(id));
+        self.initiated.retain(|_, handshake| now < handshake.retry_at + IDLE_AFTER);
+        self.initiated_to.retain(|_, id| self.initiated.contains_key(id));
+        for address in addresses {
+            let session = self.routes.get(&address).and_then(|route| self.established.get(&route.current));
+            if session.is_none_or(|session| session.is_reset) {
+                self.connect(address, now);
+            }
+        }
+    }
+
+    /// Begins or repeats the handshake with an address.
+    fn connect(&mut self, to: SocketAddr, now: Instant) -> Option<&mut Handshake> {
+        let id = self.initiated_to.get(&to).copied().or_else(|| self.initiate(to, now))?;
+        let handshake = self.initiated.get_mut(&id)?;
+        if handshake.retry_at <= now {
+            handshake.retry_at = now + RETRY_AFTER;
+            self.transmits.push_back((to, handshake.initiation.clone()));
+        }
+        Some(handshake)
+    }
+
+    fn initiate(&mut self, to: SocketAddr, now: Instant) -> Option<u64> {
+        let (id, key) = (self.take_id(), *self.keys.first()?);
+        let mut state = self.handshake(id, &key, true)?;
+        let initiation = handshake_datagram(INITIATION, id, &mut state, &self.port.to_le_bytes())?;
+        if self.initiated.len() >= HANDSHAKES_MAX {
+            self.initiated_to.remove(&self.initiated.pop_first()?.1.to);
+        }
+        let waiting = VecDeque::new();
+        self.initiated.insert(id, Handshake { to, key, state, initiation, retry_at: now, waiting });
+        self.initiated_to.insert(to, id);
+        Some(id)
+    }
+
+    fn handle_initiation(&mut self, mut from: SocketAddr, id: u64, body: &[u8]) -> Option<()> {
+        // A daemon that shares its machine with a member also probes its own port.
+        if self.initiated.contains_key(&id) {
+            return Some(());
+        }
+        let (key, mut state, port) = self.keys.iter().find_map(|key| {
+            let mut state = self.handshake(id, key, false)?;
+            let port = read_handshake(&mut state, body)?;
+            Some((*key, state, u16::from_le_bytes(port)))
+        })?;
+        let session = self.take_id();
+        let payload = [&self.port.to_le_bytes()[..], &session.to_le_bytes()].concat();
+        let response = handshake_datagram(RESPONSE, id, &mut state, &payload)?;
+        if self.responded.len() >= HANDSHAKES_MAX {
+            self.responded.pop_first();
+        }
+        self.responded.insert(session, Session::new(key, state, port)?);
+        from.set_port(port);
+        self.transmits.push_back((from, response));
+        Some(())
+    }
+
+    fn handle_response(&mut self, id: u64, body: &[u8], now: Instant) -> Result<(), Rejection> {
+        let handshake = self.initiated.get_mut(&id).ok_or(Rejection::Duplicate)?;
+        let [low, high, session @ ..]: [u8; 10] =
+            read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
+        let Handshake { to, key, state, waiting, .. } =
+            self.initiated.remove(&id).ok_or(Rejection::Duplicate)?;
+        self.initiated_to.remove(&to);
+        let id = u64::from_le_bytes(session);
+        let mut session =
+            Session::new(key, state, u16::from_le_bytes([low, high])).ok_or(Rejection::Unreadable)?;
+        self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
+        self.establish(id, session);
+        self.route(to, id, now);
+        Ok(())
+    }
+
+    fn handle_message(
+        &mut self,
+        mut from: SocketAddr,
+        id: u64,
+        body: &[u8],
+        now: Instant,
+    ) -> Result<(SocketAddr, Vec<u8>), Rejection> {
+        let Some(session) = self.established.get_mut(&id).or_else(|| self.responded.get_mut(&id)) else {
+            self.transmits.push_back((from, header(RESET, id)));
+            return Err(Rejection::UnknownSession);
+        };
+        let (counter, message) = session.open(body).ok_or(Rejection::Unreadable)?;
+        let Some(window) = session.window.with(counter) else {
+            // The network usually repeats only the last datagram. A sender whose machine was restored from a
+            // snapshot repeats older counters, and needs another session.
+            if counter != session.window.highest {
+                self.transmits.push_back((from, header(RESET, id)));
+            }
+            return Err(Rejection::Duplicate);
+        };
+        session.window = window;
+        from.set_port(session.port);
+        if let Some(session) = self.responded.remove(&id) {
+            self.establish(id, session);
+        }
+        self.route(from, id, now);
+        Ok((from, message))
+    }
+
+    fn establish(&mut self, id: u64, session: Session) {
+        if self.established.len() < SESSIONS_MAX {
+            self.established.insert(id, session);
+        }
+    }
+
+    /// Makes a session the one for sending to an address.
+    fn route(&mut self, address: SocketAddr, id: u64, now: Instant) {
+        let old = self.routes.get(&address);
+        if old.is_some() || self.routes.len() < SESSIONS_MAX {
+            let previous =
+                old.and_then(|old| if old.current == id { old.previous } else { Some(old.current) });
+            self.routes.insert(address, Route { current: id, previous, used_at: now });
+        }
+    }
+
+    fn take_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id
+    }
+
+    /// Returns the first state of a handshake. Its prologue makes it fail with another cluster or id.
+    fn handshake(&self, id: u64, key: &Key, is_initiator: bool) -> Option<HandshakeState> {
+        let prologue = [&header(INITIATION, id), self.cluster.as_bytes()].concat();
+        let builder = Builder::new(PROTOCOL.parse().ok()?).psk(0, key).ok()?.prologue(&prologue).ok()?;
+        if is_initiator { builder.build_initiator() } else { builder.build_responder() }.ok()
+    }
+}
+
+impl fmt::Debug for Sessions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sessions").field("established", &self.established.len()).finish_non_exhaustive()
+    }
+}
+
+impl Session {
+    fn new(key: Key, state: HandshakeState, port: u16) -> Option<Self> {
+        let transport = state.into_stateless_transport_mode().ok()?;
+        Some(Self { key, transport, port, counter: 0, window: Window::default(), is_reset: false })
+    }
+
+    fn seal(&mut self, id: u64, message: &[u8]) -> Option<Vec<u8>> {
+        self.counter += 1;
+        let mut encrypted = vec![0; message.len() + TAG_BYTES];
+        self.transport.write_message(self.counter, message, &mut encrypted).ok()?;
+        Some([&header(MESSAGE, id)[..], &self.counter.to_le_bytes(), &encrypted].concat())
+    }
+
+    /// Returns the counter and the message.
+    fn open(&self, body: &[u8]) -> Option<(u64, Vec<u8>)> {
+        let (counter, encrypted) = body.split_first_chunk()?;
+        let (counter, mut message) = (u64::from_le_bytes(*counter), vec![0; encrypted.len()]);
+        let bytes = self.transport.read_message(counter, encrypted, &mut message).ok()?;
+        message.truncate(bytes);
+        Some((counter, message))
+    }
+}
+
+impl Window {
+    /// Returns the window with a further counter. Returns `None` if the counter may have arrived before.
+    fn with(self, counter: u64) -> Option<Self> {
+        let shift = |bits: u128, by: u64| bits.checked_shl(u32::try_from(by).ok()?);
+        if counter > self.highest {
+            let seen = shift(self.seen, counter - self.highest).unwrap_or_default();
+            return Some(Self { highest: counter, seen: seen | 1 });
+        }
+        let bit = shift(1, self.highest - counter)?;
+        (self.seen & bit == 0).then_some(Self { seen: self.seen | bit, ..self })
+    }
+}
+
+fn header(kind: u8, id: u64) -> Vec<u8> {
+    [MAGIC, &[kind], &id.to_le_bytes()].concat()
+}
+
+/// Returns the kind of a datagram, its id, and the rest.
+fn split(datagram: &[u8]) -> Option<(u8, u64, &[u8])> {
+    let (kind, rest) = datagram.strip_prefix(MAGIC)?.split_first()?;
+    let (id, body) = rest.split_first_chunk()?;
+    (datagram.len() <= DATAGRAM_BYTES_MAX).then_some((*kind, u64::from_le_bytes(*id), body))
+}
+
+fn handshake_datagram(kind: u8, id: u64, state: &mut HandshakeState, payload: &[u8]) -> Option<Vec<u8>> {
+    let mut message = [0; HANDSHAKE_BYTES];
+    let bytes = state.write_message(payload, &mut message).ok()?;
+    Some([&header(kind, id), message.get(..bytes)?].concat())
+}
+
+/// Returns the payload of the next message of a handshake. After a failure, the handshake can continue.
+fn read_handshake<const BYTES: usize>(state: &mut HandshakeState, message: &[u8]) -> Option<[u8; BYTES]> {
+    let mut payload = [0; HANDSHAKE_BYTES];
+    let bytes = state.read_message(message, &mut payload).ok()?;
+    payload.get(..bytes)?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests;

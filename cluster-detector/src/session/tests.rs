@@ -1,0 +1,241 @@
+use std::net::Ipv4Addr;
+
+use cluster_core::{FAILURE_BYTES_MAX, Node};
+
+use super::*;
+use crate::{
+    DESCRIPTION_BYTES_MAX,
+    digest::Digest,
+    message::{Body, Description, Message, NodeId},
+};
+
+/// Two daemons, and a recording of all datagrams with their receivers.
+struct Pair {
+    daemons: [Sessions; 2],
+    recorded: Vec<(usize, Vec<u8>)>,
+    now: Instant,
+    starts: u64,
+}
+
+fn address(daemon: usize) -> SocketAddr {
+    (Ipv4Addr::new(10, 0, 0, u8::try_from(daemon).unwrap()), 7950).into()
+}
+
+fn sessions(cluster: &str, secrets: &[&str], seed: u64) -> Sessions {
+    let mut sessions = Sessions::new(cluster, 7950, seed);
+    sessions.set_secrets(secrets);
+    sessions
+}
+
+impl Pair {
+    #[expect(clippy::disallowed_methods, reason = "the first instant has to come from a clock")]
+    fn new() -> Self {
+        let daemons = [0, 1].map(|seed| sessions("shop", &["s"], seed));
+        Self { daemons, recorded: Vec::new(), now: Instant::now(), starts: 2 }
+    }
+
+    fn restart(&mut self, daemon: usize) {
+        self.starts += 1;
+        self.daemons[daemon] = sessions("shop", &["s"], self.starts);
+    }
+
+    fn send(&mut self, from: usize, text: &str) {
+        self.now += RETRY_AFTER;
+        self.daemons[from].send(address(1 - from), text.as_bytes(), self.now);
+    }
+
+    /// Returns the datagram of a message, which the network has not delivered.
+    fn seal(&mut self, text: &str) -> Vec<u8> {
+        self.send(0, text);
+        self.daemons[0].poll_transmit().unwrap().1
+    }
+
+    /// Passes a datagram to a daemon. It comes from another port than the one at which its sender receives.
+    fn receive(&mut self, to: usize, datagram: &[u8]) -> Result<Option<String>, Rejection> {
+        let received = self.daemons[to].receive((address(1 - to).ip(), 40_000).into(), datagram, self.now)?;
+        assert!(received.as_ref().is_none_or(|(from, _)| *from == address(1 - to)));
+        Ok(received.map(|(_, message)| String::from_utf8(message).unwrap()))
+    }
+
+    /// Delivers all datagrams, and returns their messages.
+    fn deliver(&mut self) -> Vec<String> {
+        let mut messages = Vec::new();
+        while let Some((to, (_, datagram))) =
+            (0..2).find_map(|from| Some((1 - from, self.daemons[from].poll_transmit()?)))
+        {
+            messages.extend(self.receive(to, &datagram).ok().flatten());
+            self.recorded.push((to, datagram));
+        }
+        messages
+    }
+
+    /// Whether messages arrive in both directions, at the latest with the second attempt.
+    fn is_connected(&mut self) -> bool {
+        (0..2).all(|from| {
+            (0..2).any(|_| {
+                self.send(from, "test");
+                !self.deliver().is_empty()
+            })
+        })
+    }
+}
+
+#[test]
+fn messages_wait_for_the_handshake_and_need_one_datagram_afterwards() {
+    let mut pair = Pair::new();
+    pair.seal("a");
+    pair.send(0, "b");
+    assert_eq!(pair.deliver(), ["a", "b"], "the second message repeats the lost initiation");
+    pair.recorded.clear();
+    pair.send(1, "c");
+    assert_eq!((pair.deliver(), pair.recorded.len()), (vec!["c".to_owned()], 1));
+}
+
+#[test]
+fn recorded_datagrams_have_no_effect_also_after_a_restart_of_either_daemon() {
+    let mut pair = Pair::new();
+    for restarted in [&[][..], &[0], &[1], &[0, 1]] {
+        for daemon in restarted {
+            pair.restart(*daemon);
+        }
+        // Each datagram goes to its receiver, and back to its sender.
+        for (to, datagram) in pair.recorded.clone().iter().flat_map(|(_, it)| [(0, it), (1, it)]) {
+            assert_eq!(pair.receive(to, datagram).ok().flatten(), None);
+            assert_eq!(pair.deliver(), [""; 0]);
+        }
+        assert!(pair.is_connected());
+    }
+}
+
+#[test]
+fn a_daemon_that_has_restarted_receives_again_without_sending_a_message() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    pair.restart(1);
+    let lost = pair.seal("lost");
+    assert_eq!(pair.receive(1, &lost), Err(Rejection::UnknownSession));
+    pair.deliver();
+    assert!(pair.recorded.last().unwrap().1.len() < lost.len(), "a reset amplifies no traffic");
+    pair.send(0, "next");
+    assert_eq!(pair.deliver(), ["next"]);
+}
+
+#[test]
+fn a_daemon_that_was_restored_from_a_snapshot_gets_a_new_session() {
+    let mut pair = Pair::new();
+    (0..20).for_each(|_| assert!(pair.is_connected()));
+    pair.daemons[0].established.values_mut().for_each(|session| session.counter = 3);
+    assert!(pair.is_connected());
+}
+
+#[test]
+fn each_of_the_last_128_datagrams_is_accepted_once_in_any_order() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    let datagrams: Vec<_> = (0..129).map(|_| pair.seal("m")).collect();
+    for datagram in datagrams[1..].iter().rev() {
+        assert_eq!(pair.receive(1, datagram), Ok(Some("m".to_owned())));
+    }
+    assert!(datagrams.iter().all(|datagram| pair.receive(1, datagram) == Err(Rejection::Duplicate)));
+}
+
+#[test]
+fn damaged_datagrams_have_no_effect_and_do_not_block_the_original() {
+    let mut pair = Pair::new();
+    pair.send(0, "m");
+    // The initiation, the response and the message.
+    for (from, expected) in [(0, None), (1, None), (0, Some("m".to_owned()))] {
+        let (_, datagram) = pair.daemons[from].poll_transmit().unwrap();
+        for index in 0..datagram.len() {
+            let mut changed = datagram.clone();
+            changed[index] ^= 0x80;
+            assert!(
+                pair.receive(1 - from, &changed).is_err()
+                    && pair.receive(1 - from, &datagram[..index]).is_err()
+            );
+        }
+        pair.daemons[1 - from].transmits.clear();
+        assert_eq!(pair.receive(1 - from, &datagram), Ok(expected));
+    }
+}
+
+#[test]
+fn another_secret_or_cluster_has_no_session() {
+    for other in [sessions("shop", &["other"], 5), sessions("blog", &["s"], 5)] {
+        let mut pair = Pair::new();
+        pair.daemons[1] = other;
+        let initiation = pair.seal("m");
+        assert_eq!(pair.receive(1, &initiation), Err(Rejection::Unreadable));
+        assert!(pair.daemons[1].poll_transmit().is_none());
+    }
+}
+
+#[test]
+fn a_secret_can_be_replaced_and_a_removed_one_ends_its_sessions() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    for secrets in [&["s", "new"][..], &["new", "s"], &["new"]] {
+        for daemon in 0..2 {
+            pair.daemons[daemon].set_secrets(secrets);
+            assert!(pair.is_connected(), "{secrets:?}");
+        }
+    }
+    pair.daemons[0].set_secrets(&["third"]);
+    assert!(!pair.is_connected());
+
+    pair.daemons[1].set_secrets(&["third"]);
+    pair.daemons[0].retain([address(1)], pair.now + RETRY_AFTER);
+    pair.deliver();
+    let datagram = pair.seal("leave");
+    assert_eq!(pair.receive(1, &datagram), Ok(Some("leave".to_owned())));
+}
+
+#[test]
+fn idle_sessions_stay_only_for_the_given_addresses_also_if_both_sides_began_one() {
+    let mut pair = Pair::new();
+    (0..2).for_each(|from| pair.send(from, "ping"));
+    let initiations = [0, 1].map(|from| pair.daemons[from].poll_transmit().unwrap().1);
+    (0..2).for_each(|from| assert_eq!(pair.receive(1 - from, &initiations[from]), Ok(None)));
+    assert_eq!(pair.deliver(), ["ping", "ping"]);
+    pair.now += Duration::from_hours(1);
+    for daemon in 0..2 {
+        pair.daemons[daemon].retain([address(1 - daemon)], pair.now);
+    }
+    let datagram = pair.seal("leave");
+    assert_eq!(pair.receive(1, &datagram), Ok(Some("leave".to_owned())));
+    pair.daemons[0].retain([], pair.now + IDLE_AFTER);
+    assert!(pair.daemons[0].established.is_empty() && pair.daemons[0].routes.is_empty());
+}
+
+#[test]
+fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    let (_, initiation) = pair.recorded[0].clone();
+    for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {
+        pair.daemons[1].send((Ipv4Addr::new(10, 1, 0, 1), port).into(), b"ping", pair.now);
+        assert_eq!(pair.receive(1, &initiation), Ok(None));
+    }
+    let Sessions { initiated, initiated_to, responded, transmits, .. } = &mut pair.daemons[1];
+    assert_eq!([initiated.len(), initiated_to.len(), responded.len()], [HANDSHAKES_MAX; 3]);
+    transmits.clear();
+    assert!(pair.is_connected());
+    pair.restart(0);
+    assert!(pair.is_connected());
+}
+
+#[test]
+fn the_largest_message_fits_in_a_datagram() {
+    let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
+    let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
+    let description =
+        Description { node: node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), outlives_daemon: true };
+    let mut digest = Digest::default();
+    digest.replace(u64::MAX - 1, 0, u64::MAX);
+    let body = Body::Ack { description, relay_to: Some((std::net::Ipv6Addr::LOCALHOST, u16::MAX).into()) };
+    let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
+    assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    assert!(pair.seal(&"x".repeat(message.encode().len())).len() <= DATAGRAM_BYTES_MAX);
+}
