@@ -17,6 +17,8 @@ use crate::{
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// Time without any message after which a node sends no heartbeats. So a heartbeat shows both directions.
+const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Witnesses in each round.
@@ -75,6 +77,8 @@ pub struct Detector {
     has_revival: bool,
     /// Messages to all members, each with the number of copies that are left.
     broadcasts: Vec<(Body, u8)>,
+    /// Time of the last message of any node.
+    received_at: Instant,
     heartbeat_at: Instant,
     round_at: Option<Instant>,
     random: fastrand::Rng,
@@ -100,6 +104,7 @@ impl Detector {
             dead_position: id,
             has_revival: false,
             broadcasts: Vec::new(),
+            received_at: now,
             heartbeat_at: now,
             round_at: None,
             random: fastrand::Rng::with_seed(options.seed),
@@ -177,6 +182,9 @@ impl Detector {
         if sender == self.id {
             return;
         }
+        self.received_at = now;
+        // A node that receives nothing still sends requests.
+        let is_request = matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
         if let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) {
             peer.address = Some(from);
         }
@@ -185,7 +193,9 @@ impl Detector {
             // An earlier start at another address receives answers, and changes nothing.
             Some(peer) if peer.address != Some(from) => {}
             Some(peer) if peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation) => {
-                self.handle_answer(sender, now);
+                if !is_request {
+                    self.handle_answer(sender, now);
+                }
                 if self.watched.is_some_and(|(watched, _)| watched == sender) {
                     self.received_digest = Some(digest);
                 }
@@ -215,7 +225,9 @@ impl Detector {
         }
         if self.heartbeat_at <= now {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL;
-            self.send_heartbeat();
+            if now <= self.received_at + RECEPTION_AGE_MAX {
+                self.send_heartbeat();
+            }
             self.repair();
         }
         self.finish(now);
@@ -240,10 +252,11 @@ impl Detector {
             Body::Heartbeat => {}
             Body::Ping { description, relay_to } => {
                 self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
-                // A node that sends but does not receive stays dead. Only an ack proves both directions.
-                let is_dead = self.peers.dead().contains(&sender);
-                if !is_dead && !self.is_superseded(&description) {
-                    self.handle_description(description, from, now);
+                // Only an ack shows that a start lives. After a restart of its daemon, the ping has the news.
+                let is_known =
+                    |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
+                if self.peers.get(sender).is_some_and(is_known) {
+                    self.describe(description, from);
                 }
             }
             Body::Ack { description, relay_to } => {
@@ -307,8 +320,15 @@ impl Detector {
         conclusion.liveness.is_dead() && self.peers.get(target).is_some_and(is_news)
     }
 
-    /// Handles the description of a living node.
+    /// Handles the description in an answer.
     fn handle_description(&mut self, description: Description, address: SocketAddr, now: Instant) {
+        let id = NodeId::of(description.node.name());
+        self.describe(description, address);
+        self.handle_answer(id, now);
+    }
+
+    /// Sets the description of a living node.
+    fn describe(&mut self, description: Description, address: SocketAddr) {
         let id = NodeId::of(description.node.name());
         let Some(peer) = self.peers.get_mut(id) else { return };
         let incarnation = description.node.incarnation().or(peer.incarnation);
@@ -319,7 +339,6 @@ impl Detector {
         peer.outlives_daemon = description.outlives_daemon && !peer.has_left;
         self.has_revival |= peer.is_dead();
         self.observe(id, description.version(), Observation::Alive(description.node));
-        self.handle_answer(id, now);
     }
 
     /// Ends the suspicion of a living peer.

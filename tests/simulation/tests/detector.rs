@@ -216,14 +216,20 @@ fn round_trips_of_200_ms_cause_no_conclusion_and_delay_one_by_a_few_trips() {
 }
 
 #[test]
-fn a_node_that_only_sends_stays_dead() {
-    for mut cluster in clusters(&[10]) {
-        cluster.blocked.extend((1..10).map(|other| (other, 0)));
-        cluster.run_for(ms(120_000));
+fn a_node_that_only_sends_is_reported_and_stays_dead() {
+    for (seed, size) in SEEDS.flat_map(|seed| [2, 3, 5, 10].map(|size| (seed, size))) {
+        let mut cluster = Detectors::new(seed, size);
+        cluster.blocked.extend((1..size).map(|other| (other, 0)));
+        cluster.run_until(DETECTION_MAX + ms(1_000), |cluster| (1..size).all(|node| !cluster.sees(node, 0)));
+        cluster.run_for(ms(60_000));
+        // A new start is no proof either.
+        cluster.set(0, Machine::Killed);
+        cluster.set(0, Machine::Running);
+        cluster.run_for(ms(60_000));
         let of_others = cluster.findings.iter().filter(|finding| finding.observer != 0);
         assert_eq!(
             of_others.map(|finding| (finding.subject, finding.liveness)).collect::<Vec<_>>(),
-            [(0, Liveness::Unreachable); 9]
+            vec![(0, Liveness::Unreachable); size - 1]
         );
     }
 }
@@ -241,6 +247,18 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
         let about_dead = cluster.findings.iter().filter(|finding| finding.subject == 0);
         assert_eq!(about_dead.map(|finding| finding.liveness).collect::<Vec<_>>(), [expected]);
     }
+}
+
+#[test]
+#[ignore = "make sim"]
+fn half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
+    let mut cluster = Detectors::new(1, 1_000);
+    cluster.delay = (ms(1), ms(4));
+    (0..500).for_each(|node| cluster.set(node, Machine::Off));
+    cluster.run_for(ms(10_000));
+    assert!(cluster.agrees() && cluster.findings.iter().all(|finding| finding.subject < 500));
+    let last = cluster.findings.last().unwrap().at.saturating_sub(cluster.findings[0].at);
+    println!("500 of 1,000 nodes die: the last report follows the first after {last:?}");
 }
 
 /// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 6 GiB of memory.

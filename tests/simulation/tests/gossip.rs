@@ -374,6 +374,23 @@ fn a_partition_heals_within_a_second_with_the_failure_detector() {
     }
 }
 
+#[test]
+fn the_failure_detector_works_with_clocks_that_differ_by_days() {
+    let options = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
+    let mut cluster = Cluster::new(1, 5, options);
+    cluster.source = simulation::Source::Fixed;
+    cluster.run_until(seconds(10), Cluster::agrees);
+    for (host, days) in [(0, 3), (1, -3), (0, -400)] {
+        cluster.set_clock(host, days * 86_400);
+        cluster.run_for(seconds(100));
+        cluster.restart_daemon(host);
+        cluster.run_for(seconds(100));
+    }
+    assert_eq!(cluster.losses, []);
+    cluster.cut_power(0);
+    cluster.run_until(seconds(2), Cluster::agrees);
+}
+
 /// An attacker records authenticated datagrams, and sends them again later, changed and in another order.
 #[test]
 fn recorded_datagrams_change_nothing() {
