@@ -303,10 +303,14 @@ impl Sessions {
         };
         session.window = window;
         from.set_port(session.port);
+        // The other side sends in a session that was reset until it receives a message in the next one.
+        let is_replaced = session.is_reset && self.routes.contains_key(&from);
         if let Some(session) = self.responded.remove(&id) {
             self.establish(id, session);
         }
-        self.route(from, id, now);
+        if !is_replaced {
+            self.route(from, id, now);
+        }
         Ok((from, message))
     }
 

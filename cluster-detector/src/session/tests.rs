@@ -129,6 +129,22 @@ fn a_daemon_that_was_restored_from_a_snapshot_gets_a_new_session() {
 }
 
 #[test]
+fn a_needless_reset_costs_one_handshake_and_no_message() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    let id = pair.daemons[0].routes[&address(1)].current;
+    assert_eq!(pair.receive(0, &header(RESET, id)), Ok(None));
+    pair.recorded.clear();
+    for _ in 0..5 {
+        pair.daemons[0].retain([address(1)], pair.now);
+        pair.deliver();
+        pair.send(1, "heartbeat");
+        assert_eq!(pair.deliver(), ["heartbeat"]);
+    }
+    assert_eq!(pair.recorded.len(), 5 + 2);
+}
+
+#[test]
 fn each_of_the_last_128_datagrams_is_accepted_once_in_any_order() {
     let mut pair = Pair::new();
     assert!(pair.is_connected());
