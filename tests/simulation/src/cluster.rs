@@ -141,7 +141,11 @@ impl Cluster {
         self.hosts.swap(host, earlier);
         self.hosts[earlier].is_replaced = true;
         self.planned.values_mut().filter(|it| it.host == host).for_each(|it| it.host = earlier);
-        self.start(host);
+        // The clock may have been ahead at the earlier start, so it does not give the later incarnation.
+        let incarnation = self.hosts[earlier].application.incarnation + 1;
+        self.hosts[host].application = Application { incarnation, ..Application::default() };
+        self.hosts[host].saved = Snapshot::default();
+        self.start_daemon(host);
         earlier
     }
 
