@@ -91,7 +91,7 @@ test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-r
 .PHONY: test-portable
 test-portable: ## Run the tests that need no Linux, such as on macOS
 	$(CARGO) test --locked --no-fail-fast --lib --test strategies --package cluster-host-bundle \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-plugin strategy-gossip)
+	    $(addprefix --package ,cluster-core cluster-client cluster-datagram cluster-detector cluster-plugin strategy-gossip)
 
 .PHONY: test-doc
 test-doc:

@@ -1,6 +1,6 @@
 //! The failure detector between real daemons. `tests/simulation` covers loss, delay and large clusters.
 
-use std::{net::UdpSocket, slice};
+use std::{net::UdpSocket, process::Command, slice};
 
 use rustix::process::Signal;
 
@@ -106,15 +106,12 @@ fn a_node_with_another_secret_is_not_up_and_is_explained() {
             first.client().get("/metrics").unwrap().body().lines().any(is_counted).then_some(())
         });
         let (config, plugins) = (first.config_file(), plugins.path().display());
-        for command in [
-            format!("explain {}", nodes[1]),
-            format!("doctor --config {} --plugins {plugins}", config.display()),
+        for (command, expected) in [
+            (format!("explain {}", nodes[1]), "has not answered the failure detector"),
+            (format!("doctor --config {} --plugins {plugins}", config.display()), "give it the same secret"),
         ] {
             let (_, text, _) = outcome(&first.cli(&command));
-            assert!(
-                text.contains("has not answered the failure detector") && text.contains("same secret"),
-                "{text}"
-            );
+            assert!(text.contains(expected), "{text}");
         }
         wait_state(slice::from_ref(&first), &nodes[1], "discovered", "unanswered");
 
@@ -261,5 +258,82 @@ fn the_later_of_two_starts_is_the_member_and_a_restart_passes_through_down() {
                 view.events_of("node_down", &nodes[2]).map(|event| &event["reason_code"]).collect();
             assert_eq!((codes, view.state(&nodes[2])), (vec![&"restarted".into()], Some("up")), "{view}");
         }
+    });
+}
+
+/// Returns the checks of `doctor` for the failure detector, as `RESULT: DETAILS`.
+fn diagnose(lab: &Lab, host: &Host, plugins: &Plugins) -> Vec<String> {
+    let starter = lab.starter(1);
+    let mut command = Command::new(&starter[0]);
+    command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host"), "doctor", "--json", "--api"]);
+    command.arg(host.api()).arg("--config").arg(host.config_file()).arg("--plugins").arg(plugins.path());
+    let report: serde_json::Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+    let checks = report["checks"].as_array().unwrap().iter().filter(|it| it["check"] == "failure detector");
+    checks
+        .map(|it| format!("{}: {}", it["result"].as_str().unwrap(), it["details"].as_str().unwrap()))
+        .collect()
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
+    lab::run(9, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let names = (1..=7).map(|n| lab.node(n)).chain([format!("other@{}", lab.address(8))]);
+        let hosts: Vec<_> =
+            names.zip(1..).map(|(name, n)| start(lab, n, &plugins, (&name, &nodes), SECRET)).collect();
+        nodes[1..7].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));
+        wait_liveness(&hosts[..1], &nodes[8], "unanswered");
+        lab.filter(1, &format!("ip saddr {} tcp dport 7950 drop", lab.address(5)));
+        lab.filter(3, "udp dport 7950 drop");
+        lab.filter(4, "tcp dport 7950 drop");
+        lab.filter(6, "meta l4proto { tcp, udp } reject with icmp type port-unreachable");
+        lab.filter(7, "drop");
+        for node in &nodes[5..7] {
+            wait_state(&hosts[..1], node, "down", "unreachable");
+        }
+        assert_eq!(
+            diagnose(lab, &hosts[0], &plugins),
+            [
+                "pass: 1 of 8 members answer by UDP and TCP, in both directions",
+                "fail: n8@10.77.0.8: the daemon at its address belongs to other@10.77.0.8",
+                "warn: n9@10.77.0.9: its machine runs, but no daemon listens at the port",
+                "fail: n6@10.77.0.6: a firewall rejects the packets",
+                "fail: n7@10.77.0.7: its machine answers neither UDP nor TCP",
+                "fail: n3@10.77.0.3: UDP does not pass between it and this machine",
+                "fail: n4@10.77.0.4: TCP does not pass from this machine to it",
+                "fail: n5@10.77.0.5: TCP does not pass from it to this machine",
+            ]
+        );
+        assert_eq!(hosts[0].view().events_of("node_down", &nodes[2]).count(), 0, "it answers by TCP");
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
+    lab::run(2, |lab| {
+        let start = |machine, name: &str, detector: &str| {
+            let config = format!(
+                "[node]\nname = \"{name}\"\n{detector}\n[topologies.t]\nstrategy = \"authenticated_gossip\"\n\
+                 config.secret = \"s\"\nconnect = \"none\"\n"
+            );
+            let (plugins, starter) = (lab.plugins().to_owned(), lab.starter(machine));
+            Host::start(Launch { config, plugins, starter, ..Launch::default() })
+        };
+        // The last two daemons share the port of gossip, and no name resolves.
+        let nodes = ["a@a.invalid", "b@b.invalid", "c@b.invalid"];
+        let hosts = [start(1, nodes[0], SECRET), start(2, nodes[1], SECRET), start(2, nodes[2], "")];
+        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        wait_liveness(&hosts[..1], nodes[1], "alive");
+        let first = &hosts[0];
+        first.wait_for("c", || (first.members()["unwatched"] == serde_json::json!([nodes[2]])).then_some(()));
+        assert!(
+            outcome(&first.cli("members")).1.contains("not watched by the failure detector: c@b.invalid")
+        );
+        assert_eq!(first.topology("t")["unwatched"], serde_json::json!([nodes[2]]));
+        first.wait_for("the log", || {
+            first.log().contains("node not watched by the failure detector").then_some(())
+        });
     });
 }

@@ -106,7 +106,7 @@ fn invalid_requests_are_errors_and_change_nothing() {
     for (body, expected) in [
         (
             json!({ "draining": true, "attributes": { "a": "x".repeat(500), "b": "x".repeat(500) } }),
-            "the limits are 64 and 900",
+            "the limits are 64 and 700",
         ),
         (json!({ "attributes": { "a": "1", ".leaving": "" } }), "start with a dot"),
         (json!({ "attributes": { "a": 1 } }), "expected a string"),

@@ -31,6 +31,10 @@ pub struct Members {
     /// answer, heartbeat or connection confirms them, without an event. An empty list is absent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<NodeName>,
+    /// Members that are `up` by their heartbeats or their connection, and do not answer the failure detector. So
+    /// their death is noticed late. An empty list is absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unwatched: Vec<NodeName>,
     /// Members in the order of their names.
     pub members: Vec<Arc<Member>>,
 }
@@ -118,6 +122,9 @@ pub struct Topology {
     pub status: TopologyStatus,
     /// Number of members that the strategy reports.
     pub members: u64,
+    /// Up to 50 of them that are `up`, and do not answer the failure detector. An empty list is absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unwatched: Vec<NodeName>,
     /// Counters of the strategy and the connector.
     pub counters: BTreeMap<String, u64>,
     /// Number of restarts of the strategy.

@@ -1,6 +1,6 @@
 //! Explanation of why a node is, or is not, in the cluster.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
 use crate::{
     member::{ConnectionState, Member},
@@ -27,6 +27,10 @@ pub struct Explanation {
     pub connections: Vec<ConnectionDetails>,
     /// Result of the failure detector; null without a failure detector, and until its first probe has ended.
     pub failure_detector: Option<Liveness>,
+    /// Address at which the failure detector reaches the daemon, or tries first; null if it has none.
+    pub failure_detector_address: Option<SocketAddr>,
+    /// Whether the daemon answers the failure detector only by TCP, because UDP does not pass.
+    pub answers_only_by_tcp: bool,
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub damped_until: Option<SystemTime>,

@@ -1,6 +1,6 @@
 //! [`Node`]: the description of a node, and its binary encoding.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use crate::name::{NameError, NodeName};
 
@@ -22,6 +22,7 @@ const LEASE: &str = ".lease";
 const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
 const NOT_READY: &str = ".not_ready";
+const SOURCE: &str = ".source";
 
 /// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or
 /// leaving.
@@ -42,8 +43,8 @@ const NOT_READY: &str = ".not_ready";
 /// ```
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
-/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` (milliseconds, decimal). A reader keeps reserved
-/// keys that it does not know, and otherwise ignores them.
+/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` (milliseconds, decimal), `.source` (an IP address).
+/// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "crate::json::NodeFields", into = "crate::json::NodeFields"))]
@@ -167,6 +168,13 @@ impl Node {
         self.with_entry(LEASE, &lease.as_millis().to_string())
     }
 
+    /// Sets the address from which the heartbeats of the node arrive. The failure detector tries it too, so the
+    /// name of the node need not resolve. Connectors do not use it.
+    #[must_use]
+    pub fn with_source(self, address: IpAddr) -> Self {
+        self.with_entry(SOURCE, &address.to_string())
+    }
+
     /// Marks a node that has left. If this is its entry in a registry, the SDK removes the member.
     #[must_use]
     pub fn with_left(self) -> Self {
@@ -269,6 +277,10 @@ impl Node {
     #[must_use]
     pub fn incarnation(&self) -> Option<u64> {
         self.entries().filter(|(key, _)| *key == INCARNATION).last().and_then(|(_, value)| value.parse().ok())
+    }
+
+    pub(crate) fn source(&self) -> Option<IpAddr> {
+        self.entries().find(|(key, _)| *key == SOURCE)?.1.parse().ok()
     }
 
     pub(crate) fn lease(&self) -> Option<Duration> {

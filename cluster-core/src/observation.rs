@@ -69,13 +69,18 @@ impl Liveness {
     pub fn reason(self) -> Option<Reason> {
         Some(match self {
             Self::Alive => return None,
-            Self::Unanswered => ReasonCode::Unanswered.because("it has not answered the failure detector").with_help(
-                "start its daemon with the same secret and port in [failure_detector], allow that port for UDP and TCP, \
-                 check its name and clock, and set its `addresses` if its host name does not resolve; for nodes without \
-                 a daemon, set `failure_detector = false` in the topology",
-            ),
-            Self::Unreachable => ReasonCode::Unreachable.because("the failure detector cannot reach its machine"),
-            Self::Stopped => ReasonCode::Stopped.because("the failure detector finds that its daemon has ended"),
+            Self::Unanswered => {
+                ReasonCode::Unanswered.because("it has not answered the failure detector").with_help(
+                    "run `cluster-host doctor`, which finds the cause; for nodes without a daemon, set \
+                 `failure_detector = false` in the topology",
+                )
+            }
+            Self::Unreachable => {
+                ReasonCode::Unreachable.because("the failure detector cannot reach its machine")
+            }
+            Self::Stopped => {
+                ReasonCode::Stopped.because("the failure detector finds that its daemon has ended")
+            }
             Self::Frozen => ReasonCode::Frozen
                 .because("the failure detector finds that its daemon does not answer")
                 .with_help("if the daemon is not frozen, check its secret"),

@@ -25,6 +25,9 @@ pub struct Snapshot {
     /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
     /// answer, heartbeat or connection confirms them. A change of this set causes no event.
     pub unconfirmed: OrdSet<NodeName>,
+    /// Members that are `up` by their heartbeats or their connection, and do not answer the failure detector. So
+    /// their death is noticed late. A change of this set causes no event.
+    pub unwatched: OrdSet<NodeName>,
     /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
     /// cut off, so the state `down` of the others may be false. A last survivor looks the same.
     pub is_isolated: bool,

@@ -2,17 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
 use cluster_core::{Liveness, NodeName, Observation};
+use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
     message::{Body, Conclusion, Description, Message, NodeId},
     peers::{Peer, Peers, around},
     probe::{PortState, Probe, ROUNDS},
+    route::{Location, Search},
 };
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
@@ -30,8 +32,13 @@ const WITNESS_CANDIDATES: usize = 8;
 const WIDENING: usize = 4;
 /// Number of times that a message to all members is sent. The digest repairs the remaining losses.
 const BROADCAST_COPIES: u8 = 3;
-/// Number of probes above which new members wait for their first one.
+/// Number of probes above which new members wait for their first one. Members that are expected to answer wait
+/// above twice as many. So the kernel searches at most 480 absent neighbours, and Linux has room for 1,024.
 const PROBES_MAX: usize = 64;
+/// Time after the last sign that UDP fails in which TCP is used too.
+const TCP_PERIOD: Duration = Duration::from_secs(10);
+/// One in so many pings of silent peers also uses TCP, so that a partition heals without UDP.
+const SILENT_TCP_RARITY: u8 = 8;
 
 /// Settings of a [`Detector`].
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +55,7 @@ pub struct Options {
 #[derive(Debug)]
 pub enum Output {
     /// Send a message to each of these addresses.
-    Send(Vec<SocketAddr>, Message),
+    Send(Vec<Endpoint>, Message),
     /// Open a TCP connection, and pass the result to [`Detector::handle_port`]. A time-out is no result.
     Connect(NodeId, SocketAddr),
     /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
@@ -64,11 +71,14 @@ pub struct Detector {
     version: u64,
     peers: Peers,
     probes: BTreeMap<NodeId, Probe>,
-    /// Peers that wait for their first probe.
+    /// Peers that wait for their first probe, and those of them that are expected to answer.
     unprobed: BTreeSet<NodeId>,
+    expected: BTreeSet<NodeId>,
+    /// End of the time in which TCP is used too.
+    tcp_until: Option<Instant>,
     /// Predecessor in the ring, and the time at which its heartbeat is late.
     watched: Option<(NodeId, Instant)>,
-    /// Digest of the predecessor since the last heartbeat of the local node.
+    /// Last digest of the predecessor.
     received_digest: Option<Digest>,
     /// Last peer of the round robin over all peers, and of that over the dead ones.
     sweep_position: NodeId,
@@ -98,6 +108,8 @@ impl Detector {
             peers: Peers::default(),
             probes: BTreeMap::new(),
             unprobed: BTreeSet::new(),
+            expected: BTreeSet::new(),
+            tcp_until: None,
             watched: None,
             received_digest: None,
             sweep_position: id,
@@ -126,7 +138,30 @@ impl Detector {
 
     /// Returns the addresses of the members that answer.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.peers.alive().iter().filter_map(|id| self.peers.get(*id)?.address)
+        self.peers.alive().iter().filter_map(|id| self.peers.get(*id)?.route.address())
+    }
+
+    /// Returns the address of a member's daemon. Unless the member has answered, it is the first one to try.
+    #[must_use]
+    pub fn address(&self, name: &NodeName) -> Option<SocketAddr> {
+        self.peers
+            .get(NodeId::of(name))?
+            .route
+            .destinations(self.options.port, Search::Addresses)
+            .first()
+            .copied()
+    }
+
+    /// Returns the members that answer by TCP, and not by UDP.
+    pub fn without_udp(&self) -> impl Iterator<Item = &NodeName> {
+        let alive = self.peers.alive().iter().filter_map(|id| self.peers.get(*id));
+        alive.filter(|peer| peer.route.lacks_udp()).map(|peer| &peer.name)
+    }
+
+    /// Whether messages are also sent by TCP, because UDP has failed recently.
+    #[must_use]
+    pub fn uses_tcp(&self) -> bool {
+        self.tcp_until.is_some()
     }
 
     /// Changes [`Options::timeout`].
@@ -144,16 +179,21 @@ impl Detector {
         }
     }
 
-    /// Adds a member, or changes the addresses of its machine.
-    pub fn set_member(&mut self, name: &NodeName, hosts: &[IpAddr], now: Instant) {
+    /// Adds a member, or changes its location. A member that `is_expected` to answer, for example because it
+    /// sends heartbeats, does not wait for the first probes of the others.
+    pub fn set_member(&mut self, name: &NodeName, location: Location, is_expected: bool, now: Instant) {
         let id = NodeId::of(name);
-        if id == self.id || self.peers.get(id).is_some_and(|peer| *peer.hosts == *hosts) {
+        if id == self.id {
             return;
         }
-        self.peers.entry(id, name).hosts = hosts.into();
-        if !self.peers.alive().contains(&id) {
+        let is_new = self.peers.get(id).is_none();
+        let has_moved = self.peers.entry(id, name).route.set_location(location);
+        if (is_new || has_moved) && !self.peers.alive().contains(&id) {
             self.probes.remove(&id);
             self.unprobed.insert(id);
+        }
+        if is_expected && self.unprobed.remove(&id) {
+            self.expected.insert(id);
         }
         self.finish(now);
     }
@@ -172,12 +212,13 @@ impl Detector {
         self.peers.remove(id);
         self.probes.remove(&id);
         self.unprobed.remove(&id);
+        self.expected.remove(&id);
         self.finish(now);
     }
 
-    /// Handles a message of the daemon that receives at `from`. Nodes that are not members receive answers
-    /// too, because member lists can differ.
-    pub fn handle_message(&mut self, from: SocketAddr, message: Message, now: Instant) {
+    /// Handles a message. Answers go to `from`, also for nodes that are not members, because member lists can
+    /// differ.
+    pub fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
         let Message { sender, incarnation, digest, body } = message;
         if sender == self.id {
             return;
@@ -185,23 +226,27 @@ impl Detector {
         self.received_at = now;
         // A node that receives nothing still sends requests.
         let is_request = matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
-        if let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) {
-            peer.address = Some(from);
-        }
+        let is_answer = matches!(body, Body::Ack { .. });
         self.handle_body(sender, from, body, now);
-        match self.peers.get(sender) {
-            // An earlier start at another address receives answers, and changes nothing.
-            Some(peer) if peer.address != Some(from) => {}
-            Some(peer) if peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation) => {
-                if !is_request {
-                    self.handle_answer(sender, now);
-                }
-                if self.watched.is_some_and(|(watched, _)| watched == sender) {
-                    self.received_digest = Some(digest);
-                }
-            }
-            Some(_) => self.start_probe(sender),
-            None => {}
+        // An earlier start receives answers, and changes nothing.
+        let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) else {
+            return self.finish(now);
+        };
+        let is_candidate = peer.route.handle_message(from, is_answer, self.options.port);
+        if peer.route.lacks_udp() {
+            self.tcp_until = Some(now + TCP_PERIOD);
+        }
+        let is_current = peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation);
+        if is_candidate || (!is_current && !self.probes.contains_key(&sender)) {
+            self.ping(vec![from], None);
+        }
+        if !is_current {
+            self.start_probe(sender);
+        } else if !is_request {
+            self.handle_answer(sender, now);
+        }
+        if is_current && self.watched.is_some_and(|(watched, _)| watched == sender) {
+            self.received_digest = Some(digest);
         }
         self.finish(now);
     }
@@ -216,6 +261,7 @@ impl Detector {
     /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
     /// first.
     pub fn handle_timeout(&mut self, now: Instant) {
+        self.tcp_until.take_if(|until| *until <= now);
         if self.round_at.take_if(|due| *due <= now).is_some() {
             self.run_round();
         }
@@ -247,7 +293,7 @@ impl Detector {
 
     // Messages
 
-    fn handle_body(&mut self, sender: NodeId, from: SocketAddr, body: Body, now: Instant) {
+    fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
         match body {
             Body::Heartbeat => {}
             Body::Ping { description, relay_to } => {
@@ -256,7 +302,7 @@ impl Detector {
                 let is_known =
                     |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
                 if self.peers.get(sender).is_some_and(is_known) {
-                    self.describe(description, from);
+                    self.describe(description);
                 }
             }
             Body::Ack { description, relay_to } => {
@@ -268,25 +314,28 @@ impl Detector {
                 // ended. A clock was set back then, or the incarnations of the node have no order.
                 let has_replaced = self.probes.contains_key(&sender)
                     && !description.node.has_left()
-                    && self.peers.get(sender).is_some_and(|peer| peer.address == Some(from));
+                    && self.peers.get(sender).is_some_and(|peer| peer.route.address() == Some(from.address));
                 if has_replaced || !self.is_superseded(&description) {
                     self.handle_description(description, from, now);
                 }
             }
             Body::IndirectAck { description, address } => {
+                let id = NodeId::of(description.node.name());
                 if !self.is_superseded(&description) {
+                    // The peer may not know the address of the local node either.
+                    if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
+                        self.ping(vec![address], None);
+                    }
                     self.handle_description(description, address, now);
                 }
             }
             Body::PingRequest { target, address, round } => {
                 let peer = self.peers.get(target);
                 let conclusion = peer.and_then(Peer::conclusion);
-                let address = peer.and_then(|peer| peer.address).unwrap_or(address);
+                let known = peer.and_then(|peer| peer.route.address()).filter(|it| *it != address.address);
                 self.send(vec![from], Body::Nack { target, round, conclusion });
-                self.send(
-                    vec![address],
-                    Body::Ping { description: self.local.clone(), relay_to: Some(from) },
-                );
+                let known = known.map(|known| Endpoint { address: known, ..address });
+                self.ping(known.into_iter().chain([address]).collect(), Some(from));
             }
             Body::Nack { target, round, conclusion } => {
                 let conclusion = conclusion.filter(|conclusion| self.applies(target, *conclusion));
@@ -320,21 +369,24 @@ impl Detector {
         conclusion.liveness.is_dead() && self.peers.get(target).is_some_and(is_news)
     }
 
-    /// Handles the description in an answer.
-    fn handle_description(&mut self, description: Description, address: SocketAddr, now: Instant) {
+    /// Handles an answer from an address.
+    fn handle_description(&mut self, description: Description, from: Endpoint, now: Instant) {
         let id = NodeId::of(description.node.name());
-        self.describe(description, address);
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let is_in_doubt = !peer.is_alive()
+            || description.node.incarnation().is_some_and(|it| Some(it) != peer.incarnation)
+            || self.probes.get(&id).is_some_and(Probe::is_suspicious);
+        let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
+        self.ping(better.into_iter().map(Endpoint::udp).collect(), None);
+        self.describe(description);
         self.handle_answer(id, now);
     }
 
     /// Sets the description of a living node.
-    fn describe(&mut self, description: Description, address: SocketAddr) {
+    fn describe(&mut self, description: Description) {
         let id = NodeId::of(description.node.name());
         let Some(peer) = self.peers.get_mut(id) else { return };
         let incarnation = description.node.incarnation().or(peer.incarnation);
-        if peer.address.is_none() || incarnation != peer.incarnation {
-            peer.address = Some(address);
-        }
         (peer.incarnation, peer.has_left) = (incarnation, description.node.has_left());
         peer.outlives_daemon = description.outlives_daemon && !peer.has_left;
         self.has_revival |= peer.is_dead();
@@ -345,6 +397,7 @@ impl Detector {
     fn handle_answer(&mut self, id: NodeId, now: Instant) {
         self.probes.remove(&id);
         self.unprobed.remove(&id);
+        self.expected.remove(&id);
         if self.watched.is_some_and(|(watched, _)| watched == id) {
             self.watch(id, now);
         }
@@ -411,24 +464,29 @@ impl Detector {
     fn send_pings(&mut self, id: NodeId) {
         let witnesses = self.witnesses(id);
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
-        let round = probe.round();
-        let mut destinations = peer.destinations(self.options.port, round);
+        let (round, is_expected) = (probe.round(), peer.is_alive() || peer.is_restored);
+        let mut destinations = peer.route.destinations(self.options.port, probe.search(peer.is_alive()));
         let Some(&address) = destinations.first() else { return };
-        if (peer.is_alive() || peer.is_restored) && probe.needs_connection() {
+        if probe.needs_connection(is_expected) {
             self.outputs.push_back(Output::Connect(id, address));
         }
         if !probe.sends_pings() {
             return;
         }
-        if probe.needs_witnesses() {
-            if witnesses.is_empty() && peer.is_alive() {
-                // In a cluster of two, further direct pings replace the witnesses.
-                destinations.extend([address; WITNESSES]);
-                probe.handle_witness(round);
-            }
-            self.send(witnesses, Body::PingRequest { target: id, address, round });
+        let needs_witnesses = probe.needs_witnesses(is_expected);
+        if needs_witnesses && witnesses.is_empty() && peer.is_alive() {
+            // In a cluster of two, further direct pings replace the witnesses.
+            destinations.extend([address; WITNESSES]);
+            probe.handle_witness(round);
         }
-        self.send(destinations, Body::Ping { description: self.local.clone(), relay_to: None });
+        let uses_tcp = probe.is_port_open() || (is_expected && self.uses_tcp());
+        let by_tcp = uses_tcp.then_some(Endpoint::tcp(address));
+        self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), None);
+        for transport in self.transports().iter().filter(|_| needs_witnesses) {
+            let to = witnesses.iter().map(|address| Endpoint { address: *address, transport: *transport });
+            let address = Endpoint { address, transport: *transport };
+            self.send(to.collect(), Body::PingRequest { target: id, address, round });
+        }
     }
 
     /// Returns the addresses of random living peers, other than the suspect.
@@ -437,7 +495,7 @@ impl Detector {
         let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
         self.random.shuffle(&mut candidates);
         candidates.sort_by_key(|id| self.probes.contains_key(id));
-        candidates.iter().filter_map(|id| self.peers.get(*id)?.address).take(WITNESSES).collect()
+        candidates.iter().filter_map(|id| self.peers.get(*id)?.route.address()).take(WITNESSES).collect()
     }
 
     // The ring
@@ -448,29 +506,30 @@ impl Detector {
 
     fn send_heartbeat(&mut self) {
         let successor = around(self.peers.alive(), self.id).next();
-        let address = successor.and_then(|id| self.peers.get(id)?.address);
-        self.send(address.into_iter().collect(), Body::Heartbeat);
+        let address = successor.and_then(|id| self.peers.get(id)?.route.address());
+        self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Heartbeat);
     }
 
     /// Finds what heartbeats and alerts do not show: peers that answer again, and lost messages. Each step
     /// has a constant number of messages.
     fn repair(&mut self) {
         let own = self.digest();
-        let other = self.received_digest.take().filter(|other| *other != own);
+        let other = self.received_digest.filter(|other| *other != own);
         let disputed = other.and_then(|other| self.peers.ids().find(|id| own.differs_only_in(other, id.0)));
         self.sweep_position = self.peers.next(self.sweep_position).unwrap_or(self.id);
         let swept = self.peers.get(self.sweep_position);
-        let (is_alive, is_unanswered) =
-            (swept.is_some_and(Peer::is_alive), swept.and_then(Peer::liveness) == Some(Liveness::Unanswered));
+        let is_living = swept.is_some_and(|peer| !peer.is_dead() && peer.liveness().is_some());
+        let is_silent =
+            swept.is_some_and(|peer| peer.liveness() == Some(Liveness::Unanswered) || peer.route.lacks_udp());
         // If the lists differ in several members, some may have no observer. They are probed in turn, as in
         // SWIM.
-        if let Some(id) = disputed.or_else(|| (other.is_some() && is_alive).then_some(self.sweep_position)) {
+        if let Some(id) = disputed.or_else(|| (other.is_some() && is_living).then_some(self.sweep_position)) {
             self.start_probe(id);
         }
         let dead =
             around(self.peers.dead(), self.dead_position).chain(self.peers.dead().first().copied()).next();
         self.dead_position = dead.unwrap_or(self.id);
-        self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_unanswered.then_some(self.sweep_position))));
+        self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
     }
 
     /// Follows a change of the ring, starts waiting probes, and schedules the next round.
@@ -478,19 +537,28 @@ impl Detector {
         let predecessor = around(self.peers.alive(), self.id).next_back();
         match predecessor {
             Some(id) if self.watched.is_some_and(|(watched, _)| watched == id) => {}
-            Some(id) => self.watch(id, now),
-            None => self.watched = None,
+            _ => {
+                (self.watched, self.received_digest) = (None, None);
+                predecessor.into_iter().for_each(|id| self.watch(id, now));
+            }
         }
-        // Each node begins at its own position, so that nodes that start together ping different peers.
-        while self.probes.len() < PROBES_MAX {
-            let Some(id) = around(&self.unprobed, self.id).next() else { break };
-            self.unprobed.remove(&id);
+        while let Some(id) = self.take_unprobed() {
             self.start_probe(id);
         }
         if !self.probes.is_empty() || !self.broadcasts.is_empty() || self.has_revival {
             let due = now + self.round_time();
             self.round_at.get_or_insert(due);
         }
+    }
+
+    /// Returns the next peer for a first probe, if the budget allows one.
+    fn take_unprobed(&mut self) -> Option<NodeId> {
+        let queues = [(&mut self.expected, 2 * PROBES_MAX), (&mut self.unprobed, PROBES_MAX)];
+        queues.into_iter().filter(|(_, budget)| self.probes.len() < *budget).find_map(|(queue, _)| {
+            // Each node begins at its own position, so that nodes that start together ping different peers.
+            let id = around(queue, self.id).next()?;
+            queue.take(&id)
+        })
     }
 
     fn round_time(&self) -> Duration {
@@ -506,9 +574,22 @@ impl Detector {
     // Sending
 
     fn ping_once(&mut self, ids: &[NodeId]) {
-        let peers = ids.iter().filter_map(|id| self.peers.get(*id));
-        let destinations = peers.flat_map(|peer| peer.destinations(self.options.port, 0)).collect();
-        self.send(destinations, Body::Ping { description: self.local.clone(), relay_to: None });
+        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_TCP_RARITY) == 0;
+        let mut destinations = Vec::new();
+        for peer in ids.iter().filter_map(|id| self.peers.get(*id)) {
+            let addresses = peer.route.destinations(self.options.port, Search::Addresses);
+            let by_tcp = addresses.first().copied().filter(|_| uses_tcp).map(Endpoint::tcp);
+            destinations.extend(addresses.into_iter().map(Endpoint::udp).chain(by_tcp));
+        }
+        self.ping(destinations, None);
+    }
+
+    fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Endpoint>) {
+        self.send(to, Body::Ping { description: self.local.clone(), relay_to });
+    }
+
+    fn transports(&self) -> &'static [Transport] {
+        if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
     }
 
     fn broadcast(&mut self, body: Body) {
@@ -517,14 +598,16 @@ impl Detector {
 
     /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
     fn send_copy(&mut self, body: Body, copies: u8) {
-        let addresses = self.addresses().collect();
+        let endpoints =
+            |address| self.transports().iter().map(move |it| Endpoint { address, transport: *it });
+        let addresses = self.addresses().flat_map(endpoints).collect();
         if copies > 1 {
             self.broadcasts.push((body.clone(), copies - 1));
         }
         self.send(addresses, body);
     }
 
-    fn send(&mut self, to: Vec<SocketAddr>, body: Body) {
+    fn send(&mut self, to: Vec<Endpoint>, body: Body) {
         if !to.is_empty() {
             let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
             self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));

@@ -9,8 +9,9 @@ use std::{
 };
 
 use cluster_core::Node;
+use cluster_datagram::{Endpoint, Sessions};
 
-use crate::{Description, Detector, Message, Options, Output, Sessions};
+use crate::{Description, Detector, Location, Message, Options, Output};
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 7950);
 /// Time between two datagrams.
@@ -23,18 +24,19 @@ pub fn failure_detector(mut input: &[u8]) {
     let [node, a, b] = ["me@h", "a@h", "b@h"].map(|name| Node::try_new(name).unwrap());
     let options = Options { timeout: Duration::from_millis(800), port: PEER.port(), seed: 1 };
     let mut detector = Detector::new(options, Description { node, outlives_daemon: false }, now);
-    detector.set_member(a.name(), &[PEER.ip()], now);
-    detector.set_member(b.name(), &[PEER.ip()], now);
+    detector.set_member(a.name(), Location::at(PEER.ip()), false, now);
+    detector.set_member(b.name(), Location::at(PEER.ip()), false, now);
     let mut sessions = Sessions::new("shop", options.port, 1);
     sessions.set_secrets(&["secret"]);
-    sessions.send(PEER, b"", now);
+    sessions.send(Endpoint::udp(PEER), b"", now);
     for _ in 0..DATAGRAMS_MAX {
         let Some((length, rest)) = input.split_first() else { return };
         let record;
         (record, input) = rest.split_at(rest.len().min(usize::from(*length)));
-        assert!(!matches!(sessions.receive(PEER, record, now), Ok(Some(_))));
+        let from = if length % 2 == 0 { Endpoint::udp(PEER) } else { Endpoint::tcp(PEER) };
+        assert!(!matches!(sessions.receive(from, record, now), Ok(Some(_))));
         if let Some(message) = Message::decode(record) {
-            detector.handle_message(PEER, message, now);
+            detector.handle_message(from, message, now);
         }
         now += STEP;
         detector.handle_timeout(now);

@@ -16,8 +16,11 @@
 //!    alert, or member lists that differ.
 //! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
 //!    later one answers, as in memberlist.
+//! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only
+//!    by TCP, all pings and alerts use both protocols.
 //!
-//! [`Detector`] is the state machine, and [`Sessions`] carries its messages in encrypted datagrams.
+//! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
+//! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
@@ -29,14 +32,15 @@ mod digest;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod message;
+mod path_test;
 mod peers;
 mod probe;
-mod session;
+mod route;
 
 pub use self::{
     detector::{Detector, Options, Output},
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
-    peers::PORTS,
+    path_test::{PathTest, Paths},
     probe::PortState,
-    session::{DATAGRAM_BYTES_MAX, Rejection, Sessions},
+    route::{Location, PORTS},
 };

@@ -1,8 +1,7 @@
 //! Messages between failure detectors.
 
-use std::net::SocketAddr;
-
 use cluster_core::{Liveness, Node, NodeName};
+use cluster_datagram::Endpoint;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -10,7 +9,7 @@ use crate::digest::Digest;
 /// Maximum size of the name, the addresses and the attributes of a node, as
 /// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
 /// failed check and for headers, also those of gossip.
-pub const DESCRIPTION_BYTES_MAX: usize = 900;
+pub const DESCRIPTION_BYTES_MAX: usize = 700;
 
 /// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
 /// messages.
@@ -44,18 +43,18 @@ pub(crate) enum Body {
     /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
     Ping {
         description: Description,
-        relay_to: Option<SocketAddr>,
+        relay_to: Option<Endpoint>,
     },
     /// Answer to a `Ping`. It is also sent to all members when the description changes.
     Ack {
         description: Description,
-        relay_to: Option<SocketAddr>,
+        relay_to: Option<Endpoint>,
     },
     /// Request to a witness to ping a suspect. The witness may not know the suspect, so it receives the
-    /// address.
+    /// address. It uses the protocol of that address.
     PingRequest {
         target: NodeId,
-        address: SocketAddr,
+        address: Endpoint,
         round: u32,
     },
     /// Immediate reply of a witness, with its own opinion of the suspect.
@@ -67,7 +66,7 @@ pub(crate) enum Body {
     /// Answer of a suspect at `address`, passed on by a witness.
     IndirectAck {
         description: Description,
-        address: SocketAddr,
+        address: Endpoint,
     },
     /// Conclusion of the sender.
     Alert {
@@ -134,5 +133,32 @@ mod record {
         let (name, entries) = <(String, Vec<u8>)>::deserialize(deserializer)?;
         let name = NodeName::try_new(&name).map_err(D::Error::custom)?;
         Node::from_entry_bytes(name, &entries).map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv6Addr;
+
+    use cluster_core::FAILURE_BYTES_MAX;
+    use cluster_datagram::{DATAGRAM_BYTES_MAX, Sessions};
+
+    use super::*;
+
+    #[test]
+    fn the_largest_message_fits_in_a_datagram() {
+        let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
+        let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
+        let description = Description {
+            node: node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)),
+            outlives_daemon: true,
+        };
+        let mut digest = Digest::default();
+        digest.replace(u64::MAX - 1, 0, u64::MAX);
+        let relay_to = Some(Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into()));
+        let body = Body::Ack { description, relay_to };
+        let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
+        assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+        assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX);
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
     ops::Bound,
 };
 
@@ -11,19 +10,13 @@ use cluster_core::{Liveness, NodeName};
 use crate::{
     digest::Digest,
     message::{Conclusion, NodeId},
+    route::Route,
 };
-
-/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
-/// daemons can run on one machine. A probe tries one of them in each round.
-pub const PORTS: u16 = 16;
 
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) name: NodeName,
-    /// Addresses of the machine, according to the strategies.
-    pub(crate) hosts: Box<[IpAddr]>,
-    /// Address from which the daemon last answered.
-    pub(crate) address: Option<SocketAddr>,
+    pub(crate) route: Route,
     pub(crate) outlives_daemon: bool,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
@@ -69,21 +62,6 @@ impl Peer {
         let lives = (self.is_alive() || self.is_restored) && !self.has_left;
         lives && incarnation.is_some() && incarnation < self.incarnation
     }
-
-    /// Returns the destinations of a ping. Unless the peer is alive, it may have another address or port by
-    /// now.
-    pub(crate) fn destinations(&self, first_port: u16, round: u32) -> Vec<SocketAddr> {
-        let mut destinations = Vec::from_iter(self.address);
-        let offset = u16::try_from(round % u32::from(PORTS)).unwrap_or_default();
-        for host in self.hosts.iter().filter(|_| !self.is_alive()) {
-            for port in [first_port, first_port.saturating_add(offset)] {
-                if !destinations.contains(&(*host, port).into()) {
-                    destinations.push((*host, port).into());
-                }
-            }
-        }
-        destinations
-    }
 }
 
 impl Peers {
@@ -121,8 +99,7 @@ impl Peers {
     pub(crate) fn entry(&mut self, id: NodeId, name: &NodeName) -> &mut Peer {
         self.all.entry(id).or_insert_with(|| Peer {
             name: name.clone(),
-            hosts: Box::default(),
-            address: None,
+            route: Route::default(),
             outlives_daemon: false,
             incarnation: None,
             has_left: false,

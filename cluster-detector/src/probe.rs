@@ -5,7 +5,7 @@
 
 use cluster_core::Liveness;
 
-use crate::{message::Conclusion, peers::Peer};
+use crate::{message::Conclusion, peers::Peer, route::Search};
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
@@ -17,16 +17,18 @@ const VERIFICATION_ROUNDS: u32 = 2;
 /// Witnessed rounds after which the predecessors of a suspect are probed too, because the suspect was their
 /// observer.
 const WIDENING_ROUNDS: u32 = 4;
-/// Distance between TCP attempts. After `2 * ROUNDS`, it is also the distance between pings.
+/// Distance between the steps that need no haste, such as pings after `2 * ROUNDS`.
 const SPARSE_ROUNDS: u32 = 4;
 
-/// Result of a TCP connection to the port of a suspect. Any result shows that its machine runs.
+/// Result of a TCP connection to the port of a suspect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PortState {
     /// The kernel accepted the connection: the daemon exists.
     Open,
     /// The kernel refused the connection: the daemon has ended.
     Closed,
+    /// A firewall refused the connection with an ICMP message. It shows nothing about the machine.
+    Rejected,
 }
 
 #[derive(Debug)]
@@ -79,7 +81,9 @@ impl Probe {
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
-        self.port = Some(port);
+        if port != PortState::Rejected {
+            self.port = Some(port);
+        }
     }
 
     pub(crate) fn next_round(&mut self) {
@@ -93,15 +97,40 @@ impl Probe {
     }
 
     pub(crate) fn sends_pings(&self) -> bool {
-        self.round < 2 * ROUNDS || self.round.is_multiple_of(SPARSE_ROUNDS)
+        self.round < 2 * ROUNDS || self.is_sparse_round()
     }
 
-    pub(crate) fn needs_witnesses(&self) -> bool {
+    /// Whether the first pings have failed, or those of another observer.
+    pub(crate) fn is_suspicious(&self) -> bool {
         self.round >= DIRECT_ROUNDS || self.hearsay.is_some()
     }
 
-    pub(crate) fn needs_connection(&self) -> bool {
-        self.port.is_none() && self.hearsay.is_none() && self.round % SPARSE_ROUNDS == DIRECT_ROUNDS
+    pub(crate) fn search(&self, is_alive: bool) -> Search {
+        match self.port {
+            Some(_) if !is_alive => Search::Ports { round: self.round },
+            _ if !is_alive || self.is_suspicious() => Search::Addresses,
+            _ => Search::None,
+        }
+    }
+
+    /// Whether the round has witnesses. A peer that is not `expected` to answer causes less traffic.
+    pub(crate) fn needs_witnesses(&self, is_expected: bool) -> bool {
+        self.is_suspicious() && (is_expected || self.hearsay.is_some() || self.is_sparse_round())
+    }
+
+    /// Whether the round tests the TCP port. The kernel repeats a lost attempt only after a second. At 30 % loss,
+    /// the attempts of all rounds miss a paused daemon in about one of 10^4 probes.
+    pub(crate) fn needs_connection(&self, is_expected: bool) -> bool {
+        let is_urgent = is_expected && self.port.is_none() && (DIRECT_ROUNDS..ROUNDS).contains(&self.round);
+        !self.is_port_open() && self.hearsay.is_none() && (is_urgent || self.is_sparse_round())
+    }
+
+    pub(crate) fn is_port_open(&self) -> bool {
+        self.port == Some(PortState::Open)
+    }
+
+    fn is_sparse_round(&self) -> bool {
+        self.round % SPARSE_ROUNDS == DIRECT_ROUNDS
     }
 
     /// Returns `true` once, when the suspicion is strong enough to probe further nodes.
@@ -132,7 +161,7 @@ impl Probe {
         }
         let (conclusion, has_grace) = match (self.hearsay, self.port) {
             (Some(conclusion), _) => (conclusion.liveness, false),
-            (None, None) => (Liveness::Unreachable, false),
+            (None, None | Some(PortState::Rejected)) => (Liveness::Unreachable, false),
             (None, Some(PortState::Closed)) => (Liveness::Stopped, peer.outlives_daemon),
             (None, Some(PortState::Open)) => (Liveness::Frozen, true),
         };

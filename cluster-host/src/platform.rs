@@ -4,7 +4,10 @@ use std::{
     collections::BTreeSet,
     env, fs,
     io::{self, BufRead, BufReader},
-    os::unix::net::SocketAddr,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::net::SocketAddr,
+    },
     path::PathBuf,
     time::{Duration, SystemTime},
 };
@@ -86,6 +89,42 @@ pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
+}
+
+/// ICMP errors that a socket has received. `connect` returns the same error for "port unreachable" as for a reset.
+#[derive(Debug)]
+pub(crate) struct IcmpErrors(
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "needs Linux"))] OwnedFd,
+);
+
+#[cfg(target_os = "linux")]
+impl IcmpErrors {
+    /// Begins to collect the errors. For TCP, this needs Linux 5.8.
+    pub(crate) fn of(socket: &impl AsFd, is_ipv6: bool) -> Option<Self> {
+        use nix::sys::socket::{setsockopt, sockopt};
+        if is_ipv6 {
+            setsockopt(socket, sockopt::Ipv6RecvErr, &true).ok()?;
+        } else {
+            setsockopt(socket, sockopt::Ipv4RecvErr, &true).ok()?;
+        }
+        socket.as_fd().try_clone_to_owned().ok().map(Self)
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        use rustix::net::{RecvFlags, recv};
+        recv(&self.0, &mut [0; 1], RecvFlags::ERRQUEUE | RecvFlags::DONTWAIT).is_ok()
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+impl IcmpErrors {
+    pub(crate) fn of(_socket: &impl AsFd, _is_ipv6: bool) -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        false
+    }
 }
 
 /// Returns the new soft limit. `None` is infinite.

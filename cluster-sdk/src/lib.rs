@@ -67,8 +67,6 @@ pub mod config;
 mod connector;
 mod connector_runtime;
 mod context;
-#[cfg(feature = "datagram")]
-pub mod datagram;
 mod diagnosis;
 mod discover;
 mod duration;

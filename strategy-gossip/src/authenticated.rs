@@ -1,21 +1,22 @@
 //! Encryption of libcluster's `AuthenticatedGossip`: AES-256-GCM, which detects every change of a datagram.
 //!
 //! The key for libcluster is derived in the same way as in libcluster. Other messages of the daemon have a
-//! different header and a different key, so the two kinds cannot be confused.
+//! different prefix and a different key, so the two kinds cannot be confused.
 //!
 //! The nonces of a daemon are derived from the plaintext, and those of libcluster are random. This shows
 //! which datagrams for libcluster were sent by a daemon.
 
-use cluster_sdk::datagram::Cipher;
+use crate::gcm::GcmCipher;
 
-/// Size of the header in bytes.
-const HEADER_BYTES: usize = 5;
-/// Bytes that protection adds to a message: header, nonce, timestamp and tag.
-pub(crate) const OVERHEAD_BYTES: usize = HEADER_BYTES + Cipher::OVERHEAD_BYTES + 8;
+/// Size of the prefix in bytes.
+const PREFIX_BYTES: usize = 5;
+/// Bytes that protection adds to a message: prefix, nonce, header and tag.
+pub(crate) const OVERHEAD_BYTES: usize =
+    PREFIX_BYTES + GcmCipher::OVERHEAD_BYTES + cluster_datagram::Header::BYTES;
 
 /// First bytes of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Header {
+pub(crate) enum Prefix {
     /// Message that libcluster reads: the name of a node.
     Libcluster,
     /// Message that only daemons read.
@@ -25,39 +26,39 @@ pub(crate) enum Header {
 /// Keys that are derived from one secret.
 #[derive(Debug)]
 pub(crate) struct AuthenticatedCipher {
-    libcluster: Cipher,
-    own: Cipher,
+    libcluster: GcmCipher,
+    own: GcmCipher,
 }
 
-impl Header {
-    fn bytes(self) -> &'static [u8; HEADER_BYTES] {
+impl Prefix {
+    fn bytes(self) -> &'static [u8; PREFIX_BYTES] {
         match self {
             Self::Libcluster => b"LCAG\x01",
-            Self::Own => b"CHAG\x01",
+            Self::Own => b"CHAG\x02",
         }
     }
 
-    /// Returns the header of a datagram.
+    /// Returns the prefix of a datagram.
     pub(crate) fn of(datagram: &[u8]) -> Option<Self> {
-        [Self::Libcluster, Self::Own].into_iter().find(|header| datagram.starts_with(header.bytes()))
+        [Self::Libcluster, Self::Own].into_iter().find(|prefix| datagram.starts_with(prefix.bytes()))
     }
 }
 
 impl AuthenticatedCipher {
     /// Derives the keys from a secret.
     pub(crate) fn new(secret: impl AsRef<[u8]>) -> Self {
-        let cipher = |header: Header, salt: &[u8]| Cipher::new(header.bytes(), salt, secret.as_ref());
+        let cipher = |prefix: Prefix, salt: &[u8]| GcmCipher::new(prefix.bytes(), salt, secret.as_ref());
         Self {
-            libcluster: cipher(Header::Libcluster, b"libcluster authenticated gossip v1"),
-            own: cipher(Header::Own, b"cluster-host authenticated gossip v1"),
+            libcluster: cipher(Prefix::Libcluster, b"libcluster authenticated gossip v1"),
+            own: cipher(Prefix::Own, b"cluster-host authenticated gossip v1"),
         }
     }
 
-    /// Returns the cipher for datagrams with a header.
-    pub(crate) fn of(&self, header: Header) -> &Cipher {
-        match header {
-            Header::Libcluster => &self.libcluster,
-            Header::Own => &self.own,
+    /// Returns the cipher for datagrams with a prefix.
+    pub(crate) fn of(&self, prefix: Prefix) -> &GcmCipher {
+        match prefix {
+            Prefix::Libcluster => &self.libcluster,
+            Prefix::Own => &self.own,
         }
     }
 }
@@ -105,30 +106,30 @@ mod tests {
             let (cipher, datagram) = (AuthenticatedCipher::new(secret), bytes(datagram));
             let plain = [&timestamp.to_be_bytes(), name.as_bytes()].concat();
             let mut buffer = Vec::new();
-            cipher.of(Header::Libcluster).open(&datagram, &mut buffer).unwrap();
+            cipher.of(Prefix::Libcluster).open(&datagram, &mut buffer).unwrap();
             assert_eq!(buffer, plain);
-            assert!(!cipher.of(Header::Libcluster).has_derived_nonce(&datagram, &plain));
+            assert!(!cipher.of(Prefix::Libcluster).has_derived_nonce(&datagram, &plain));
         }
     }
 
     #[test]
     fn changed_datagrams_are_rejected() {
         let cipher = AuthenticatedCipher::new("s");
-        for header in [Header::Libcluster, Header::Own] {
-            let sealed = cipher.of(header).seal(b"8 bytes.a@b");
+        for prefix in [Prefix::Libcluster, Prefix::Own] {
+            let sealed = cipher.of(prefix).seal(b"8 bytes.a@b");
             let mut buffer = Vec::new();
-            assert_eq!(cipher.of(header).open(&sealed, &mut buffer), Some(()));
+            assert_eq!(cipher.of(prefix).open(&sealed, &mut buffer), Some(()));
             assert_eq!(buffer, b"8 bytes.a@b");
-            assert!(cipher.of(header).has_derived_nonce(&sealed, &buffer));
-            assert_eq!(AuthenticatedCipher::new("t").of(header).open(&sealed, &mut buffer), None);
-            for bit in HEADER_BYTES * 8..sealed.len() * 8 {
+            assert!(cipher.of(prefix).has_derived_nonce(&sealed, &buffer));
+            assert_eq!(AuthenticatedCipher::new("t").of(prefix).open(&sealed, &mut buffer), None);
+            for bit in PREFIX_BYTES * 8..sealed.len() * 8 {
                 let mut changed = sealed.clone();
                 changed[bit / 8] ^= 1 << (bit % 8);
-                assert_eq!(cipher.of(header).open(&changed, &mut buffer), None, "bit {bit}");
+                assert_eq!(cipher.of(prefix).open(&changed, &mut buffer), None, "bit {bit}");
             }
-            let other = if header == Header::Own { Header::Libcluster } else { Header::Own };
+            let other = if prefix == Prefix::Own { Prefix::Libcluster } else { Prefix::Own };
             let mut renamed = sealed.clone();
-            renamed[..HEADER_BYTES].copy_from_slice(other.bytes());
+            renamed[..PREFIX_BYTES].copy_from_slice(other.bytes());
             assert_eq!(cipher.of(other).open(&renamed, &mut buffer), None);
         }
     }

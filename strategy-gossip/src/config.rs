@@ -74,14 +74,18 @@ pub struct Config {
     /// Environment variable with the Erlang cookie, for `authenticated_gossip` without a `secret`. It
     /// replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,
-    /// Maximum difference between the clocks of two nodes, for `authenticated_gossip`. Heartbeats with an
-    /// older or newer timestamp are ignored. Default 30s, as in libcluster.
+    /// Maximum difference from the clock of a node with libcluster, for `authenticated_gossip`. Its heartbeats
+    /// with an older or newer timestamp are ignored. The clocks of daemons may differ by any time. Default 30s,
+    /// as in libcluster.
     pub max_clock_skew: ConfigDuration,
     /// Seeds: addresses or DNS names of other nodes, for example "10.0.0.5" or "seed.example:45892". The
     /// default port is `port`. This is for networks without multicast, such as most clouds. One running seed
     /// is enough to join: the node learns the other addresses from it. Names are resolved every 30 s, to IPv4
     /// addresses. Default: none. Not in libcluster.
     pub unicast: Vec<Target>,
+    /// Port at which other nodes reach this one by unicast, if NAT changes `port`, as for a container with a
+    /// published port. It needs `unicast`. Default: `port`. Not in libcluster.
+    pub advertised_port: Option<NonZeroU16>,
     /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so
     /// are nodes whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
     pub allow: Option<Vec<Network>>,
@@ -90,7 +94,7 @@ pub struct Config {
     pub max_new_node_names: NonZeroU32,
     /// Longest time between two heartbeats. Each next one is sent after a random part of it. With more than
     /// 100 members, heartbeats become rarer, so that their total number stays the same. With the failure
-    /// detector, this begins at 5 members. Default 5s, as in libcluster.
+    /// detector, this begins at 2 members. Default 5s, as in libcluster.
     pub heartbeat_interval: ConfigDuration,
     /// Time without a heartbeat after which a node is silent. With `connect = "none"` it is then `down`. It
     /// grows with the time between heartbeats. Default 30s. libcluster has no such time.
@@ -121,6 +125,7 @@ impl Default for Config {
             cookie_env: None,
             max_clock_skew: DEFAULT_CLOCK_SKEW,
             unicast: Vec::new(),
+            advertised_port: None,
             allow: None,
             max_new_node_names: DEFAULT_NAMES,
             heartbeat_interval: ConfigDuration::from_secs(5),
@@ -196,6 +201,9 @@ impl Config {
                     "has {count} entries; write at most {UNICAST_MAX}: one name may resolve to many addresses"
                 ),
             );
+        }
+        if self.advertised_port.is_some() && self.unicast.is_empty() {
+            error("advertised_port", "has no effect without seeds; set unicast too".to_owned());
         }
         let (interval, timeout) = (self.heartbeat_interval, self.heartbeat_timeout);
         if interval.get() < INTERVAL_MIN {

@@ -5,21 +5,24 @@
 
 use std::{
     iter,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddrV4},
     time::{Duration, SystemTime},
 };
 
+use cluster_datagram::{Header, Neighbours};
 use cluster_sdk::{LocalNode, Now};
 
 use crate::{
-    authenticated::{AuthenticatedCipher, Header},
+    authenticated::{AuthenticatedCipher, Prefix},
     cipher::Cipher,
     config::Config,
-    protection::Protection,
+    message::{Content, Message},
+    protection::{Protection, Stamp},
     protocol::Protocol,
     runtime,
 };
 
+const PEER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), 45_892);
 const SECRET: &str = "somepassword";
 /// Time since 1970 of the timestamps in the corpus.
 const START: Duration = Duration::from_secs(1_800_000_000);
@@ -29,19 +32,44 @@ const DATAGRAMS_MAX: usize = 16;
 
 /// Passes datagrams to a node of `gossip` without a secret, and to a node with a secret.
 pub fn gossip(input: &[u8]) {
-    receive(Protection::gossip(&[] as &[&str]), datagrams(input).map(<[u8]>::to_vec));
+    receive(start(Protection::gossip(&[] as &[&str])), datagrams(input).map(<[u8]>::to_vec));
     let cipher = Cipher::new(SECRET);
     let variants = datagrams(input).flat_map(|plain| [plain.to_vec(), cipher.encrypt(plain, 0)]);
-    receive(Protection::gossip(&[SECRET.to_owned()]), variants);
+    receive(start(Protection::gossip(&[SECRET.to_owned()])), variants);
 }
 
-/// Passes datagrams to a node of `authenticated_gossip`.
+/// Passes datagrams to a node of `authenticated_gossip`. Their bytes after a timestamp also arrive as messages of a
+/// daemon that has answered a challenge.
 pub fn authenticated_gossip(input: &[u8]) {
-    let cipher = AuthenticatedCipher::new(SECRET);
+    let (cipher, protection) =
+        (AuthenticatedCipher::new(SECRET), Protection::authenticated_gossip(&[SECRET]));
+    let (mut protocol, now) = start(Protection::authenticated_gossip(&[SECRET]));
+    let mut daemon = Neighbours::new(2, now.instant);
+    let seal = |header: Header, message: &[u8]| {
+        let mut plain = Vec::new();
+        header.encode(&mut plain);
+        cipher.of(Prefix::Own).seal(&[&plain, message].concat())
+    };
+    let mut listening = Vec::new();
+    Message { content: Content::Listening, ..Message::of_libcluster("d@h".parse().unwrap()) }
+        .encode(&mut listening);
+    protocol.handle_datagram(now, PEER, &seal(daemon.next_header(), &listening));
+    let challenge = protocol.poll_transmit(now).remove(0).datagram;
+    let Some(Stamp::Header(challenge)) = protection.open(&challenge, &mut Vec::new()).unwrap().stamp else {
+        panic!("a challenge has a header")
+    };
+    daemon.receive(PEER, &challenge, STEP, now.instant);
+    let answer = seal(daemon.poll_transmit(now.instant).unwrap().1, &listening);
     let variants = datagrams(input).flat_map(|plain| {
-        [plain.to_vec(), cipher.of(Header::Own).seal(plain), cipher.of(Header::Libcluster).seal(plain)]
+        let proven = seal(daemon.next_header(), plain.get(size_of::<u64>()..).unwrap_or_default());
+        [
+            plain.to_vec(),
+            cipher.of(Prefix::Own).seal(plain),
+            cipher.of(Prefix::Libcluster).seal(plain),
+            proven,
+        ]
     });
-    receive(Protection::authenticated_gossip(&[SECRET.to_owned()]), variants);
+    receive((protocol, now), iter::once(answer).chain(variants));
 }
 
 fn datagrams(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -54,15 +82,19 @@ fn datagrams(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
     iter::from_fn(next).take(DATAGRAMS_MAX)
 }
 
-fn receive(protection: Protection, datagrams: impl Iterator<Item = Vec<u8>>) {
-    let mut now = Now { wall: SystemTime::UNIX_EPOCH + START, ..runtime::now() };
+fn start(protection: Protection) -> (Protocol, Now) {
+    let now = Now { wall: SystemTime::UNIX_EPOCH + START, ..runtime::now() };
     let mut protocol = Protocol::new(&Config::default(), 1, now);
     let local =
         LocalNode { cluster: "shop".to_owned(), name: "me@10.0.0.1".parse().ok(), ..LocalNode::default() };
     protocol.set_local(local, now.instant);
     protocol.set_protection(protection, now.instant);
+    (protocol, now)
+}
+
+fn receive((mut protocol, mut now): (Protocol, Now), datagrams: impl Iterator<Item = Vec<u8>>) {
     for datagram in datagrams {
-        protocol.handle_datagram(now, Ipv4Addr::new(10, 0, 0, 2), &datagram);
+        protocol.handle_datagram(now, PEER, &datagram);
         now = Now { instant: now.instant + STEP, wall: now.wall + STEP };
         drop((protocol.poll_transmit(now), protocol.poll_changes(now.instant), protocol.poll_timeout()));
     }

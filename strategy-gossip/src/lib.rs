@@ -11,6 +11,7 @@
 //! - A new node receives the complete member list immediately.
 //! - Without multicast, one seed is enough to join.
 //! - Nodes without heartbeats are `down`.
+//! - Between daemons, `authenticated_gossip` needs no clocks: see [`cluster_datagram::Neighbours`].
 //!
 //! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles
 //! datagrams without I/O, and `runtime.rs` has the sockets.
@@ -22,6 +23,7 @@ mod config;
 mod etf;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod gcm;
 mod health;
 mod message;
 mod platform;
@@ -31,6 +33,7 @@ mod protection;
 pub mod protocol;
 mod record;
 mod runtime;
+mod timestamps;
 
 pub use allow::{Network, NetworkError};
 pub use config::{Config, Target, TargetError};

@@ -10,6 +10,7 @@
 //!   119 7 "leaving"            109 LLLLLLLL NAME   the node is about to end
 //!   119 7 "request"            109 LLLLLLLL NAME   request for a page of the member list
 //!   119 4 "page"               109 LLLLLLLL NAME   page of the member list
+//!   119 9 "listening"          109 LLLLLLLL NAME   challenge or answer of a daemon that announces no node
 //!
 //!   119 7 "cluster"            109 LLLLLLLL TEXT   name of the cluster; absent: that of the receiver
 //!   119 11 "incarnation"       109 00000008 U64    grows with each restart of the node; big-endian
@@ -66,6 +67,8 @@ pub(crate) enum Content<'a> {
     Heartbeat(Heartbeat),
     /// Copy of a heartbeat that libcluster reads.
     ForLibcluster,
+    /// The sender only receives. The header of the datagram has a challenge or an answer.
+    Listening,
     /// Leave message of the sender.
     Leave,
     /// The sender requests a page of the member list.
@@ -156,6 +159,7 @@ impl<'a> Message<'a> {
                 write_long_atom(buffer, "node");
                 return write_atom(buffer, self.sender.as_str());
             }
+            Content::Listening => map.text("listening", self.sender.as_str()),
             Content::Leave => map.text("leaving", self.sender.as_str()),
             Content::Heartbeat(heartbeat) => {
                 map.text("alive", self.sender.as_str());
@@ -253,6 +257,7 @@ enum Kind {
     Alive,
     ForLibcluster,
     Leaving,
+    Listening,
     Request,
     Page,
 }
@@ -288,6 +293,7 @@ impl<'a> Fields<'a> {
             (_, b"node") => self.subject.replace((Kind::Alive, reader.atom()?)).is_some(),
             (_, b"alive") => self.subject.replace((Kind::Alive, text(reader)?.into())).is_some(),
             (_, b"leaving") => self.subject.replace((Kind::Leaving, text(reader)?.into())).is_some(),
+            (_, b"listening") => self.subject.replace((Kind::Listening, text(reader)?.into())).is_some(),
             (_, b"request") => self.subject.replace((Kind::Request, text(reader)?.into())).is_some(),
             (_, b"page") => self.subject.replace((Kind::Page, text(reader)?.into())).is_some(),
             (_, b"cluster") => self.cluster.replace(text(reader)?).is_some(),
@@ -322,6 +328,7 @@ impl<'a> Fields<'a> {
                 members: self.members.unwrap_or_default(),
                 port: self.port.and_then(NonZeroU16::new),
             }),
+            Kind::Listening => Content::Listening,
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),
             Kind::Page => Content::Page(self.page()?),
         };

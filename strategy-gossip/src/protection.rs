@@ -3,25 +3,25 @@
 //! ```text
 //! gossip                  "heartbeat::" | message
 //! gossip with a secret    16 bytes IV | AES-256-CBC of "heartbeat::" | message | padding (PKCS#7)
-//! authenticated_gossip    "CHAG" 01 | 12 bytes nonce | AES-256-GCM of timestamp | message
+//! authenticated_gossip    "CHAG" 02 | 12 bytes nonce | AES-256-GCM of header | message
 //!                         "LCAG" 01 | 12 bytes nonce | AES-256-GCM of timestamp | name        for libcluster
 //! ```
 //!
 //! The first two are the formats of libcluster's `Gossip`, and the last one is that of its
 //! `AuthenticatedGossip`. See [`crate::message`] for the messages, [`crate::cipher`] and
-//! [`crate::authenticated`] for the encryption.
+//! [`crate::authenticated`] for the encryption, and [`Header`] for the protection against replay.
+
+pub(crate) use cluster_datagram::DATAGRAM_BYTES_MAX;
+use cluster_datagram::Header;
 
 use crate::{
-    authenticated::{AuthenticatedCipher, Header},
+    authenticated::{AuthenticatedCipher, Prefix},
     cipher::{Cipher, looks_encrypted},
     message::{Content, Message},
 };
 
 /// First bytes of a message of `gossip`.
 pub(crate) const PREFIX: &[u8] = b"heartbeat::";
-/// Maximum size of a datagram, sent or received. On nearly all networks it fits in one packet. So one lost
-/// packet loses one heartbeat, and no sender can make routers reassemble packets.
-pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_400;
 
 /// Encryption and authentication of the datagrams of a topology.
 #[derive(Debug)]
@@ -41,8 +41,17 @@ enum Ciphers {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Opened<'a> {
     pub(crate) message: Message<'a>,
-    /// Time when the message was sent, in milliseconds since 1970, if it is authenticated.
-    pub(crate) timestamp: Option<u64>,
+    /// `None` unless the message is authenticated.
+    pub(crate) stamp: Option<Stamp>,
+}
+
+/// Part of a datagram that makes it unique.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stamp {
+    /// Time in milliseconds since 1970, for the formats of libcluster.
+    Time(u64),
+    /// Counter and challenges, for `authenticated_gossip` between daemons.
+    Header(Header),
 }
 
 /// Format of a datagram, which can be recognised without a secret.
@@ -58,7 +67,7 @@ impl Format {
     pub(crate) fn of(datagram: &[u8]) -> Self {
         if datagram.starts_with(PREFIX) {
             Self::Plain
-        } else if Header::of(datagram).is_some() {
+        } else if Prefix::of(datagram).is_some() {
             Self::Authenticated
         } else if looks_encrypted(datagram) {
             Self::Encrypted
@@ -95,7 +104,7 @@ impl Protection {
         match &self.0 {
             Ciphers::None => {
                 let (message, rest) = Message::split(datagram.strip_prefix(PREFIX)?)?;
-                rest.is_empty().then_some(Opened { message, timestamp: None })
+                rest.is_empty().then_some(Opened { message, stamp: None })
             }
             Ciphers::Encrypted(ciphers) => {
                 let mut is_read = |cipher: &Cipher| {
@@ -104,59 +113,66 @@ impl Protection {
                 if !ciphers.iter().any(&mut is_read) {
                     return None;
                 }
-                padded(buffer).map(|message| Opened { message, timestamp: None })
+                padded(buffer).map(|message| Opened { message, stamp: None })
             }
             Ciphers::Authenticated(ciphers) => {
-                let header = Header::of(datagram)?;
+                let prefix = Prefix::of(datagram)?;
                 let mut opened =
-                    ciphers.iter().filter(|cipher| cipher.of(header).open(datagram, buffer).is_some());
+                    ciphers.iter().filter(|cipher| cipher.of(prefix).open(datagram, buffer).is_some());
                 let cipher = opened.next()?;
-                let (timestamp, content) = buffer.split_first_chunk()?;
-                let message = match header {
-                    Header::Own => Message::split(content).filter(|(_, rest)| rest.is_empty())?.0,
-                    Header::Libcluster => {
-                        let mut message = Message::of_libcluster(str::from_utf8(content).ok()?.parse().ok()?);
-                        if cipher.of(header).has_derived_nonce(datagram, buffer) {
-                            message.content = Content::ForLibcluster;
-                        }
-                        message
-                    }
-                };
-                Some(Opened { message, timestamp: Some(u64::from_be_bytes(*timestamp)) })
+                if prefix == Prefix::Own {
+                    let (header, content) = Header::split(buffer)?;
+                    let (message, _) = Message::split(content).filter(|(_, rest)| rest.is_empty())?;
+                    return Some(Opened { message, stamp: Some(Stamp::Header(header)) });
+                }
+                let (timestamp, name) = buffer.split_first_chunk()?;
+                let mut message = Message::of_libcluster(str::from_utf8(name).ok()?.parse().ok()?);
+                if cipher.of(prefix).has_derived_nonce(datagram, buffer) {
+                    message.content = Content::ForLibcluster;
+                }
+                Some(Opened { message, stamp: Some(Stamp::Time(u64::from_be_bytes(*timestamp))) })
             }
         }
     }
 
-    /// Encodes a message. Each message needs a different timestamp.
-    pub(crate) fn seal(&self, message: &Message<'_>, timestamp: u64) -> Vec<u8> {
-        let mut plain = Vec::new();
-        match &self.0 {
-            Ciphers::None | Ciphers::Encrypted(_) => {
-                plain.extend_from_slice(PREFIX);
-                message.encode(&mut plain);
+    /// Whether messages between daemons have a [`Stamp::Header`].
+    pub(crate) fn is_authenticated(&self) -> bool {
+        matches!(self.0, Ciphers::Authenticated(_))
+    }
+
+    /// Encodes a message. Each message needs a different stamp. With a time, `authenticated_gossip` sends only
+    /// the name, for libcluster.
+    pub(crate) fn seal(&self, message: &Message<'_>, stamp: Stamp) -> Vec<u8> {
+        let encode = |mut plain: Vec<u8>| {
+            message.encode(&mut plain);
+            plain
+        };
+        let sealed = match (&self.0, stamp) {
+            (Ciphers::None, _) => Some(encode(PREFIX.to_vec())),
+            (Ciphers::Encrypted(ciphers), Stamp::Time(time)) => {
+                ciphers.first().map(|cipher| cipher.encrypt(&encode(PREFIX.to_vec()), time))
             }
-            Ciphers::Authenticated(_) => {
-                plain.extend_from_slice(&timestamp.to_be_bytes());
-                if message.content == Content::ForLibcluster {
-                    plain.extend_from_slice(message.sender.as_str().as_bytes());
-                } else {
-                    message.encode(&mut plain);
-                }
+            (Ciphers::Encrypted(_), Stamp::Header(_)) => None,
+            (Ciphers::Authenticated(ciphers), Stamp::Time(time)) => {
+                let plain = [&time.to_be_bytes(), message.sender.as_str().as_bytes()].concat();
+                ciphers.first().map(|cipher| cipher.of(Prefix::Libcluster).seal(&plain))
             }
-        }
-        match &self.0 {
-            Ciphers::None => plain,
-            Ciphers::Encrypted(ciphers) => {
-                ciphers.first().map(|cipher| cipher.encrypt(&plain, timestamp)).unwrap_or_default()
+            (Ciphers::Authenticated(ciphers), Stamp::Header(header)) => {
+                let mut plain = Vec::new();
+                header.encode(&mut plain);
+                ciphers.first().map(|cipher| cipher.of(Prefix::Own).seal(&encode(plain)))
             }
-            Ciphers::Authenticated(ciphers) => {
-                let header = match message.content {
-                    Content::ForLibcluster => Header::Libcluster,
-                    _ => Header::Own,
-                };
-                ciphers.first().map(|cipher| cipher.of(header).seal(&plain)).unwrap_or_default()
-            }
-        }
+        };
+        sealed.unwrap_or_default()
+    }
+
+    /// Encodes a message between daemons, with any stamp.
+    #[cfg(test)]
+    pub(crate) fn seal_any(&self, message: &Message<'_>, time: u64) -> Vec<u8> {
+        self.seal(
+            message,
+            if self.is_authenticated() { Stamp::Header(Header::default()) } else { Stamp::Time(time) },
+        )
     }
 }
 

@@ -20,10 +20,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_sdk::{
-    Changes, LocalNode, Node, NodeName, Now,
-    datagram::{ReplayError, ReplayGuard},
-};
+use cluster_datagram::{Freshness, Header, Neighbours, ReplyTo};
+use cluster_sdk::{Changes, LocalNode, Node, NodeName, Now};
 
 pub use self::received::Received;
 pub(crate) use self::received::{ALL, Tally};
@@ -38,8 +36,9 @@ use crate::{
     config::Config,
     message::{Content, Heartbeat, Message, Page, Request},
     probe::is_probe,
-    protection::{DATAGRAM_BYTES_MAX, Opened},
+    protection::{DATAGRAM_BYTES_MAX, Opened, Stamp},
     record::{TooLarge, protection_bytes_max, record},
+    timestamps::{ReplayError, ReplayGuard},
 };
 
 /// Maximum number of other clusters that are logged. All of their datagrams are counted.
@@ -54,6 +53,24 @@ const PAGES_PER_SECOND_MAX: u32 = 500;
 /// Time after which a node requests the member list again, if other nodes still know more members.
 const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Datagram to send.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transmit {
+    /// Content of the datagram.
+    pub datagram: Vec<u8>,
+    /// Its receivers.
+    pub to: Recipients,
+}
+
+/// Receivers of a datagram.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Recipients {
+    /// The multicast groups, the seeds, and these further addresses.
+    Configured(Vec<SocketAddrV4>),
+    /// One daemon, for a challenge or its answer.
+    Daemon(ReplyTo),
+}
+
 /// Gossip of the local node.
 ///
 /// After each call of another method, [`Protocol::poll_transmit`] may have datagrams, and
@@ -66,10 +83,12 @@ pub struct Protocol {
     /// Protection of the datagrams. `None` until the secret has been read.
     protection: Option<Protection>,
     peers: Peers,
-    /// Senders by name, and by whether they are a daemon or libcluster next to it.
-    replays: ReplayGuard<(NodeName, bool)>,
-    /// Port of the local node.
+    /// Protection against recorded datagrams of daemons, and of nodes with libcluster.
+    neighbours: Neighbours,
+    replays: ReplayGuard<NodeName>,
+    /// Port of the configuration, and the one at which others reach the local node.
     port: NonZeroU16,
+    advertised_port: NonZeroU16,
     /// Whether the local node has seeds. Then it uses unicast for all daemons.
     has_seeds: bool,
     destinations: Destinations,
@@ -77,8 +96,8 @@ pub struct Protocol {
     /// Current request for the member list.
     fetch: Option<Fetch>,
     fetched_at: Option<Instant>,
-    /// Requested pages: the name of the requesting node, and the last name before the page.
-    requested_pages: Vec<(NodeName, String)>,
+    /// Requested pages: the name and the address of the requesting node, and the last name before the page.
+    requested_pages: Vec<(NodeName, SocketAddrV4, String)>,
     /// Start of the current second, and the number of pages that were sent in it.
     sent_pages: (Instant, u32),
     other_clusters: BTreeSet<String>,
@@ -88,15 +107,19 @@ pub struct Protocol {
 
 impl Protocol {
     /// Creates the protocol for a node without a name. It cannot read datagrams until the protection is set.
+    /// No other start may have the same `seed`.
     #[must_use]
     pub fn new(config: &Config, seed: u64, now: Now) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
         Self {
             local: LocalNode::default(),
             record: None,
             protection: None,
             peers: Peers::new(config),
+            neighbours: Neighbours::new(random.u64(..), now.instant),
             replays: ReplayGuard::new(config.max_clock_skew.get(), now.wall),
             port: config.port,
+            advertised_port: config.advertised_port.unwrap_or(config.port),
             has_seeds: !config.unicast.is_empty(),
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
@@ -105,7 +128,7 @@ impl Protocol {
             requested_pages: Vec::new(),
             sent_pages: (now.instant, 0),
             other_clusters: BTreeSet::new(),
-            random: fastrand::Rng::with_seed(seed),
+            random,
             buffer: Vec::new(),
         }
     }
@@ -151,18 +174,22 @@ impl Protocol {
 
     /// Returns the maximum time until the next heartbeat.
     pub(crate) fn interval(&self) -> Duration {
-        self.peers.interval(self.local.monitored && self.schedule.is_settled())
+        self.peers.interval(self.is_rare())
     }
 
-    /// Returns the addresses that receive each datagram in addition to the configured ones.
-    pub fn destinations(&mut self, now: Instant) -> Vec<SocketAddrV4> {
-        self.destinations.current(now)
+    fn is_rare(&self) -> bool {
+        self.local.monitored && self.schedule.is_settled()
+    }
+
+    /// Sets the port of the socket that no other process shares.
+    pub fn set_private_port(&mut self, port: u16) {
+        self.neighbours.set_private_port(port);
     }
 
     // Received datagrams
 
     /// Handles a received datagram.
-    pub fn handle_datagram(&mut self, now: Now, from: Ipv4Addr, datagram: &[u8]) -> Received {
+    pub fn handle_datagram(&mut self, now: Now, from: SocketAddrV4, datagram: &[u8]) -> Received {
         if is_probe(datagram) {
             return Received::Probe;
         }
@@ -173,7 +200,7 @@ impl Protocol {
         received
     }
 
-    fn handle_message(&mut self, now: Now, from: Ipv4Addr, opened: &Opened<'_>) -> Received {
+    fn handle_message(&mut self, now: Now, source: SocketAddrV4, opened: &Opened<'_>) -> Received {
         let Message { sender, cluster, incarnation, content } = &opened.message;
         if *content == Content::ForLibcluster {
             return Received::ForLibcluster;
@@ -182,12 +209,11 @@ impl Protocol {
             self.note_other_cluster(cluster);
             return Received::OtherCluster;
         }
-        if let Some(timestamp) = opened.timestamp {
-            match self.replays.check((sender.clone(), incarnation.is_some()), timestamp, now.wall) {
-                Ok(()) => {}
-                Err(ReplayError::Duplicate) => return Received::Duplicate,
-                Err(ReplayError::ClockSkew) => return Received::ClockSkew,
-            }
+        if let Err(received) = self.check_freshness(now, source, opened) {
+            return received;
+        }
+        if *content == Content::Listening {
+            return Received::Unproven;
         }
         if self.local.name.as_ref() == Some(sender) {
             let is_other = incarnation.is_some_and(|other| other != self.local.incarnation);
@@ -203,33 +229,77 @@ impl Protocol {
         if !self.peers.is_allowed(sender) {
             return Received::NotAllowed;
         }
+        self.handle_content(now.instant, source, &opened.message)
+    }
+
+    /// Fails if an authenticated message may be a recording.
+    fn check_freshness(
+        &mut self,
+        now: Now,
+        source: SocketAddrV4,
+        opened: &Opened<'_>,
+    ) -> Result<(), Received> {
+        let Message { sender, incarnation, content, .. } = &opened.message;
+        let header = match opened.stamp {
+            None => return Ok(()),
+            Some(Stamp::Header(header)) => header,
+            Some(Stamp::Time(time)) => {
+                return self.replays.check(sender.clone(), time, now.wall).map_err(|error| match error {
+                    ReplayError::Duplicate => Received::Duplicate,
+                    ReplayError::ClockSkew => Received::ClockSkew,
+                });
+            }
+        };
+        let interval = if let Content::Heartbeat(heartbeat) = content { heartbeat.interval } else { None };
+        let lifetime = self.peers.timeout(interval.unwrap_or_default());
+        match self.neighbours.receive(source, &header, lifetime, now.instant) {
+            Freshness::Overtaken if matches!(content, Content::Heartbeat(_)) => Err(Received::Late),
+            Freshness::Latest | Freshness::Overtaken => Ok(()),
+            Freshness::Duplicate => Err(Received::Duplicate),
+            // A node that has left answers no challenge, and another daemon has reported this start as living.
+            Freshness::Unproven
+                if *content == Content::Leave && self.peers.is_only_listed(sender, *incarnation) =>
+            {
+                Ok(())
+            }
+            Freshness::Unproven => Err(Received::Unproven),
+            Freshness::Own => Err(Received::Own),
+        }
+    }
+
+    fn handle_content(&mut self, now: Instant, source: SocketAddrV4, message: &Message<'_>) -> Received {
+        let (Message { sender, incarnation, content, .. }, from) = (message, *source.ip());
         let update = match content {
             Content::Heartbeat(heartbeat) => {
-                let update = self.peers.handle_heartbeat(now.instant, from, *incarnation, heartbeat);
+                let update = self.peers.handle_heartbeat(now, from, *incarnation, heartbeat);
                 if matches!(update, PeerUpdate::New | PeerUpdate::Changed | PeerUpdate::Renewed) {
+                    let interval = heartbeat.interval.unwrap_or_default();
                     let is_new_address =
-                        incarnation.is_some() && self.learn(from, heartbeat.port, now.instant);
-                    self.handle_heartbeat(
-                        now.instant,
-                        heartbeat,
-                        update == PeerUpdate::New || is_new_address,
-                    );
+                        incarnation.is_some() && self.learn((from, heartbeat.port), interval, now);
+                    self.handle_heartbeat(now, heartbeat, update == PeerUpdate::New || is_new_address);
                 }
                 update
             }
-            Content::Leave => match self.peers.handle_leave(now.instant, from, sender, *incarnation) {
-                PeerUpdate::Changed | PeerUpdate::Renewed => return Received::Leave,
-                refused => refused,
-            },
+            Content::Leave => {
+                let address = self.peers.address(sender).and_then(|address| self.unicast(address));
+                match self.peers.handle_leave(now, from, sender, *incarnation) {
+                    PeerUpdate::Changed => {
+                        address.into_iter().for_each(|address| self.destinations.retire(address, now));
+                        return Received::Leave;
+                    }
+                    PeerUpdate::Renewed => return Received::Leave,
+                    refused => refused,
+                }
+            }
             Content::Request(request) => {
-                self.handle_request(sender, request);
+                self.handle_request(sender, source, request);
                 PeerUpdate::Renewed
             }
             Content::Page(page) => {
-                self.handle_page(now.instant, page);
+                self.handle_page(now, page);
                 PeerUpdate::Renewed
             }
-            Content::ForLibcluster => return Received::ForLibcluster,
+            Content::ForLibcluster | Content::Listening => PeerUpdate::Renewed,
         };
         match update {
             PeerUpdate::New | PeerUpdate::Changed | PeerUpdate::Renewed => Received::Accepted,
@@ -239,12 +309,17 @@ impl Protocol {
         }
     }
 
-    /// Adds the address of a daemon to the destinations, if it or the local node uses unicast. Returns
-    /// whether it is new.
-    fn learn(&mut self, host: Ipv4Addr, port: Option<NonZeroU16>, now: Instant) -> bool {
-        let port = port.or_else(|| self.has_seeds.then_some(self.port));
-        port.filter(|_| self.peers.is_allowed_address(host))
-            .is_some_and(|port| self.destinations.learn(SocketAddrV4::new(host, port.get()), now))
+    /// Returns the address of a daemon with this machine and [`Heartbeat::port`], if it or the local node uses
+    /// unicast.
+    fn unicast(&self, (host, port): (Ipv4Addr, Option<NonZeroU16>)) -> Option<SocketAddrV4> {
+        let port = port.or_else(|| self.has_seeds.then_some(self.port))?;
+        self.peers.is_allowed_address(host).then(|| SocketAddrV4::new(host, port.get()))
+    }
+
+    /// Adds such an address to the destinations. Returns whether it is new.
+    fn learn(&mut self, address: (Ipv4Addr, Option<NonZeroU16>), interval: Duration, now: Instant) -> bool {
+        let timeout = self.peers.timeout(interval);
+        self.unicast(address).is_some_and(|address| self.destinations.learn(address, timeout, now))
     }
 
     /// Answers a new node, and requests the member list if the sender knows more members.
@@ -263,7 +338,8 @@ impl Protocol {
             && self.knows_fewer(heartbeat.members)
             && !self.fetched_at.is_some_and(is_recent)
         {
-            self.fetch = Some(Fetch::new(now, heartbeat.members, &mut self.random));
+            self.fetch =
+                Some(Fetch::new(now, heartbeat.node.name().clone(), heartbeat.members, &mut self.random));
         }
     }
 
@@ -276,10 +352,10 @@ impl Protocol {
         members > own.saturating_add(if is_exact { 0 } else { own / 10 })
     }
 
-    fn handle_request(&mut self, sender: &NodeName, request: &Request<'_>) {
+    fn handle_request(&mut self, sender: &NodeName, source: SocketAddrV4, request: &Request<'_>) {
         let is_recipient = self.record.as_ref().is_some_and(|node| node.name().as_str() == request.to);
         if is_recipient && self.requested_pages.len() < OTHER_CLUSTERS_MAX {
-            self.requested_pages.push((sender.clone(), request.after.clone().into_owned()));
+            self.requested_pages.push((sender.clone(), source, request.after.clone().into_owned()));
         }
     }
 
@@ -290,7 +366,7 @@ impl Protocol {
             if self.local.name.as_ref() != Some(node.name()) {
                 self.peers.handle_listed(now, &node, *heartbeat);
                 let is_daemon = node.incarnation().is_some() && self.peers.is_allowed(node.name());
-                if is_daemon && self.learn(heartbeat.from, heartbeat.port, now) {
+                if is_daemon && self.learn((heartbeat.from, heartbeat.port), heartbeat.interval, now) {
                     self.schedule.request(now);
                 }
             }
@@ -323,50 +399,80 @@ impl Protocol {
 
     // Sent datagrams
 
-    /// Returns the datagrams to send now, each to all destinations.
-    pub fn poll_transmit(&mut self, now: Now) -> Vec<Vec<u8>> {
-        let mut contents = Vec::new();
-        let Some(record) = self.record.clone().filter(|_| self.protection.is_some()) else {
-            return Vec::new();
-        };
-        let interval = self.interval();
-        if self.schedule.handle_timeout(now.instant, interval, &mut self.random) {
-            let members = self.peers.members();
-            let port = self.has_seeds.then_some(self.port);
-            let heartbeat = Heartbeat { node: record, interval: Some(interval), members, port };
-            contents.extend([Content::Heartbeat(heartbeat), Content::ForLibcluster]);
+    /// Returns the datagrams to send now.
+    pub fn poll_transmit(&mut self, now: Now) -> Vec<Transmit> {
+        let mut transmits = Vec::new();
+        while let Some((to, header)) = self.neighbours.poll_transmit(now.instant) {
+            transmits.extend(self.reply(to, header));
         }
-        contents.extend(self.poll_request(now.instant));
-        for (to, after) in std::mem::take(&mut self.requested_pages) {
-            contents.extend(self.page(now.instant, &to, after));
+        if !self.is_announced() {
+            return transmits;
         }
-        contents.iter().filter_map(|content| self.seal(now, content)).collect()
+        let mut messages = Vec::new();
+        if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
+            let learned = self.destinations.for_heartbeat(now.instant);
+            messages.extend([(self.heartbeat(), learned), (Content::ForLibcluster, Vec::new())]);
+        }
+        messages.extend(self.poll_request(now.instant));
+        for (to, source, after) in std::mem::take(&mut self.requested_pages) {
+            let is_unicast =
+                self.has_seeds || self.peers.address(&to).is_some_and(|(_, port)| port.is_some());
+            let source = Some(source).filter(|it| is_unicast && self.peers.is_allowed_address(*it.ip()));
+            messages.extend(self.page(now.instant, &to, after).map(|page| (page, Vec::from_iter(source))));
+        }
+        transmits.extend(messages.into_iter().filter_map(|(content, to)| self.seal(now, content, to)));
+        transmits
     }
 
     /// Returns the leave message of the local node, if it has a name. It is sent several times, because
     /// datagrams can be lost.
-    pub fn leave_message(&mut self, now: Now) -> Option<Vec<u8>> {
-        self.seal(now, &Content::Leave)
+    pub fn leave_message(&mut self, now: Now) -> Option<Transmit> {
+        self.seal(now, Content::Leave, self.destinations.current(now.instant))
     }
 
-    fn seal(&mut self, now: Now, content: &Content<'_>) -> Option<Vec<u8>> {
-        let message = Message::of(&self.local, content.clone())?;
-        Some(self.protection.as_ref()?.seal(&message, self.replays.next_timestamp(now.wall)))
+    fn heartbeat(&self) -> Content<'static> {
+        let (interval, members) = (Some(self.interval()), self.peers.members());
+        let port = self.has_seeds.then_some(self.advertised_port);
+        let heartbeat = |node| Content::Heartbeat(Heartbeat { node, interval, members, port });
+        self.record.clone().map_or(Content::Listening, heartbeat)
     }
 
-    /// Returns a request for the next page of the member list, if one is due.
-    fn poll_request(&mut self, now: Instant) -> Option<Content<'static>> {
+    /// Returns a challenge or an answer.
+    fn reply(&self, to: ReplyTo, header: Header) -> Option<Transmit> {
+        let sender = self.local.name.clone().or_else(|| NAMELESS.parse().ok())?;
+        let (cluster, incarnation) =
+            (Some(Cow::Borrowed(&*self.local.cluster)), Some(self.local.incarnation));
+        let message = Message { sender, cluster, incarnation, content: self.heartbeat() };
+        let datagram = self.protection.as_ref()?.seal(&message, Stamp::Header(header));
+        Some(Transmit { datagram, to: Recipients::Daemon(to) })
+    }
+
+    fn seal(&mut self, now: Now, content: Content<'_>, learned: Vec<SocketAddrV4>) -> Option<Transmit> {
+        let protection = self.protection.as_ref()?;
+        let stamp = if protection.is_authenticated() && content != Content::ForLibcluster {
+            Stamp::Header(self.neighbours.next_header())
+        } else {
+            Stamp::Time(self.replays.next_timestamp(now.wall))
+        };
+        let datagram = protection.seal(&Message::of(&self.local, content)?, stamp);
+        Some(Transmit { datagram, to: Recipients::Configured(learned) })
+    }
+
+    /// Returns a request for the next page of the member list and its further address, if one is due.
+    fn poll_request(&mut self, now: Instant) -> Option<(Content<'static>, Vec<SocketAddrV4>)> {
         let fetch = self.fetch.as_mut().filter(|fetch| now >= fetch.due)?;
         let (members, is_over) = (fetch.members, !fetch.attempt(now));
-        let after = fetch.after.clone();
+        let (after, source) = (fetch.after.clone(), fetch.source.clone());
         // Heartbeats may have arrived from all other members in the meantime.
         if is_over || (after.is_empty() && !self.knows_fewer(members)) {
             self.fetch = None;
             self.fetched_at = is_over.then_some(now).or(self.fetched_at);
             return None;
         }
-        let to = self.peers.any_daemon(&mut self.random)?.as_str().to_owned();
-        Some(Content::Request(Request { to: to.into(), after: after.into() }))
+        let to = source.or_else(|| self.peers.any_daemon(&mut self.random).cloned())?;
+        let address = self.peers.address(&to).and_then(|address| self.unicast(address));
+        let request = Request { to: to.as_str().to_owned().into(), after: after.into() };
+        Some((Content::Request(request), Vec::from_iter(address)))
     }
 
     /// Returns a page of the member list, unless too many were sent in this second.
@@ -409,7 +515,7 @@ impl Protocol {
         let fetch = self.fetch.as_ref().map(|fetch| fetch.due);
         let sent = [Some(self.schedule.poll_timeout()), fetch].into_iter().flatten().min();
         let sent = sent.filter(|_| self.is_announced());
-        sent.into_iter().chain(self.peers.poll_timeout()).min()
+        sent.into_iter().chain(self.peers.poll_timeout()).chain(self.neighbours.poll_timeout()).min()
     }
 }
 

@@ -96,15 +96,15 @@ mod tests {
             Heartbeat { node, interval: Some(Duration::MAX), members: u32::MAX, port: NonZeroU16::new(1) };
         let message = Message::of(&local_node, Content::Heartbeat(heartbeat)).unwrap();
         for (protection, spare) in [
-            (Protection::gossip(&["s".to_owned()]), 16),
-            (Protection::authenticated_gossip(&["s".to_owned()]), 20),
+            (Protection::gossip(&["s".to_owned()]), 48),
+            (Protection::authenticated_gossip(&["s".to_owned()]), 0),
         ] {
-            let bytes = protection.seal(&message, 1).len();
+            let bytes = protection.seal_any(&message, 1).len();
             assert!((DATAGRAM_BYTES_MAX - spare..=DATAGRAM_BYTES_MAX).contains(&bytes), "{bytes}");
         }
         assert_eq!(
             record(&local(1_500)).unwrap_err().to_string(),
-            "the heartbeat would have 1729 bytes, but a datagram has at most 1400: the name takes 12, the name of \
+            "the heartbeat would have 1761 bytes, but a datagram has at most 1200: the name takes 12, the name of \
              the cluster 4, addresses 13, attributes 1513 (`notes` alone 1505); shorten them under [node]"
         );
     }

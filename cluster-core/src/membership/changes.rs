@@ -1,6 +1,8 @@
 //! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
+
+use imbl::OrdSet;
 
 use super::{
     Membership,
@@ -116,14 +118,15 @@ impl Membership {
     pub(super) fn refresh(&mut self, node: &NodeName, cause: &Cause, now: Now) {
         let evidence = self.evidence(node);
         let decision = evidence.as_ref().map(decide);
-        let is_unmonitored =
-            evidence.zip(decision.as_ref()).is_some_and(|(it, decision)| needs_heartbeats(&it, decision));
+        let known = evidence.as_ref().zip(decision.as_ref());
+        let is_unmonitored = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
+        let is_unconfirmed = known.is_some_and(|(_, decision)| decision.is_unconfirmed);
+        let is_unwatched = known.is_some_and(|(it, decision)| {
+            matches!(it.probe, Probe::Unanswered | Probe::Lapsed) && decision.state == MemberState::Up
+        });
         set(&mut self.overview.unmonitored, node, is_unmonitored);
-        if decision.as_ref().is_some_and(|decision| decision.is_unconfirmed) {
-            self.overview.unconfirmed.insert(node.clone());
-        } else {
-            self.overview.unconfirmed.remove(node);
-        }
+        set(&mut self.overview.unconfirmed, node, is_unconfirmed);
+        set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
         let has_expired = cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired);
         self.overview.isolation.set(node, decision.as_ref().and_then(|it| it.contact), has_expired);
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
@@ -232,10 +235,10 @@ fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
         }
 }
 
-fn set(names: &mut BTreeSet<NodeName>, name: &NodeName, is_in: bool) {
-    if !is_in {
-        names.remove(name);
-    } else if !names.contains(name) {
-        names.insert(name.clone());
-    }
+fn set(names: &mut OrdSet<NodeName>, name: &NodeName, is_in: bool) {
+    match (names.contains(name), is_in) {
+        (true, false) => names.remove(name),
+        (false, true) => names.insert(name.clone()),
+        _ => None,
+    };
 }

@@ -41,6 +41,8 @@ impl Membership {
             reported_by,
             connections,
             failure_detector,
+            failure_detector_address: None,
+            answers_only_by_tcp: false,
             damped_until,
         })
     }

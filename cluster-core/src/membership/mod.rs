@@ -490,6 +490,7 @@ impl Membership {
             members: self.members.clone(),
             topologies: self.statuses.clone(),
             unconfirmed: self.overview.unconfirmed.clone(),
+            unwatched: self.overview.unwatched.clone(),
             is_isolated: self.overview.isolation.is_isolated(),
         }
     }
@@ -513,6 +514,12 @@ impl Membership {
     pub fn is_watched(&self, member: &Member) -> bool {
         let mut topologies = member.topologies.iter().filter_map(|report| self.topologies.get(&report.name));
         topologies.any(|topology| topology.spec().uses_failure_detector)
+    }
+
+    /// Returns an address from which the heartbeats of a member arrive. See [`Node::with_source`].
+    #[must_use]
+    pub fn heartbeat_source(&self, name: &NodeName) -> Option<std::net::IpAddr> {
+        self.reports(name).find_map(|(_, reported)| reported.node().source())
     }
 
     /// Whether a source reports that the local node will end, such as a pod that terminates.

@@ -11,8 +11,10 @@ use crate::{member::Member, name::NodeName};
 pub(super) struct Overview {
     /// See [`Snapshot::unconfirmed`](crate::Snapshot::unconfirmed).
     pub(super) unconfirmed: OrdSet<NodeName>,
+    /// See [`Snapshot::unwatched`](crate::Snapshot::unwatched).
+    pub(super) unwatched: OrdSet<NodeName>,
     /// Members that only their heartbeats can show as dead.
-    pub(super) unmonitored: BTreeSet<NodeName>,
+    pub(super) unmonitored: OrdSet<NodeName>,
     pub(super) isolation: Isolation,
 }
 

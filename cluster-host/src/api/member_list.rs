@@ -39,10 +39,11 @@ impl MemberList {
     pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
         let (epoch, revision) = (cursor.epoch, cursor.revision);
         let (complete, isolated) = (snapshot.is_complete(), snapshot.is_isolated);
-        let unconfirmed = snapshot.unconfirmed.iter().filter(|name| snapshot.members.contains_key(*name));
-        let (unconfirmed, members) = (unconfirmed.cloned().collect(), Vec::new());
+        let [unconfirmed, unwatched] = [&snapshot.unconfirmed, &snapshot.unwatched]
+            .map(|names| names.iter().filter(|name| snapshot.members.contains_key(*name)).cloned().collect());
+        let members = Vec::new();
         Self::between(
-            &Members { epoch, revision, local_node, complete, isolated, unconfirmed, members },
+            &Members { epoch, revision, local_node, complete, isolated, unconfirmed, unwatched, members },
             snapshot,
         )
     }

@@ -18,7 +18,11 @@ use super::{
     output::{Colour, age, count, headline, missing_text, pairs, plain, until},
     print_error,
 };
-use crate::{clock, controller::ISOLATED_HELP, host::HostHandle};
+use crate::{
+    clock,
+    controller::{ISOLATED_HELP, ONLY_TCP_HELP},
+    host::HostHandle,
+};
 
 /// Limit of the names in a hint.
 const HINTS_MAX: usize = 3;
@@ -194,7 +198,11 @@ pub(super) fn print(
         }
     }
     if let Some(liveness) = known.failure_detector {
-        writeln!(out, "\nfailure detector\n  {liveness}")?;
+        let address = known.failure_detector_address.map(|address| format!(" at {address}"));
+        writeln!(out, "\nfailure detector\n  {liveness}{}", address.unwrap_or_default())?;
+        if known.answers_only_by_tcp {
+            writeln!(out, "    it answers only by TCP: {ONLY_TCP_HELP}")?;
+        }
         if let Some(wait) = known.damped_until.and_then(|at| until(at, now)) {
             writeln!(out, "    it was unreachable repeatedly; if it keeps answering, it is up in {wait}")?;
         }

@@ -4,9 +4,19 @@ use std::{io::Write, time::Duration};
 
 use clap::Args;
 use cluster_client::Members;
+use cluster_core::NodeName;
 
-use super::{ApiArgs, CommandError, Exit, filter::FilterArgs, member_table, output::Colour, show, watch};
-use crate::{clock, controller::ISOLATED_HELP};
+use super::{
+    ApiArgs, CommandError, Exit,
+    filter::FilterArgs,
+    member_table,
+    output::{Colour, few, plain},
+    show, watch,
+};
+use crate::{
+    clock,
+    controller::{ISOLATED_HELP, UNWATCHED_HELP},
+};
 
 /// List the members of the cluster
 #[derive(Debug, Args)]
@@ -48,6 +58,10 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
         member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?;
         if members.isolated {
             writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+        }
+        if !members.unwatched.is_empty() {
+            let names = few(&Vec::from_iter(members.unwatched.iter().map(NodeName::as_str)));
+            writeln!(out, "\nnot watched by the failure detector: {}\n  {UNWATCHED_HELP}", plain(&names))?;
         }
         for topology in &topologies {
             if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {

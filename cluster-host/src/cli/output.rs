@@ -167,6 +167,15 @@ pub(super) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Returns the first names of a list: `a, b, c, d and 2 more`.
+pub(super) fn few(names: &[&str]) -> String {
+    const SHOWN_MAX: usize = 4;
+    match names.split_at_checked(SHOWN_MAX) {
+        Some((shown, more @ [_, ..])) => format!("{} and {} more", shown.join(", "), more.len()),
+        _ => names.join(", "),
+    }
+}
+
 /// Returns the pairs as `a=1 b=2`.
 pub(super) fn pairs<V: std::fmt::Display>(pairs: impl IntoIterator<Item = (impl AsRef<str>, V)>) -> String {
     let mut text = String::new();

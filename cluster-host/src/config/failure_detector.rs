@@ -1,6 +1,11 @@
 //! `[failure_detector]`: the failure detector between the daemons.
 
-use std::{net::IpAddr, num::NonZeroU16, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU16,
+    path::PathBuf,
+    time::Duration,
+};
 
 use cluster_core::Reason;
 use cluster_detector::PORTS;
@@ -11,6 +16,8 @@ use cluster_sdk::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+/// Attribute with the address of a failure detector. Any strategy can report it, or carry that of `advertise`.
+pub(crate) const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Next to the port of Serf, and below the ports that kernels choose for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
 /// With less, a round of the probe would be shorter than the usual delays of a scheduler.
@@ -39,11 +46,21 @@ pub struct FailureDetectorConfig {
     pub port: NonZeroU16,
     /// IP address to listen at. Default: all addresses of the machine.
     pub bind: Option<IpAddr>,
+    /// Address at which other daemons reach this one, if NAT changes the port, as for a container with a
+    /// published port. Example: "10.0.0.5:21000". It becomes the attribute `failure_detector` of the node.
+    /// Default: the host of the node, with `port`.
+    pub advertise: Option<SocketAddr>,
 }
 
 impl Default for FailureDetectorConfig {
     fn default() -> Self {
-        Self { secret: Vec::new(), timeout: ConfigDuration::from_millis(800), port: PORT_DEFAULT, bind: None }
+        Self {
+            secret: Vec::new(),
+            timeout: ConfigDuration::from_millis(800),
+            port: PORT_DEFAULT,
+            bind: None,
+            advertise: None,
+        }
     }
 }
 
@@ -77,6 +94,11 @@ impl FailureDetectorConfig {
             let message =
                 format!("must be at most {}, because the next ports may be used too", u16::MAX - PORTS + 1);
             errors.push(ConfigError::new("port", message));
+        }
+        if let Some(address) = self.advertise.filter(|it| it.ip().is_unspecified() || it.port() == 0) {
+            let message =
+                format!("no other machine can reach {address}; write an address such as \"10.0.0.5:21000\"");
+            errors.push(ConfigError::new("advertise", message));
         }
         errors
     }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -13,7 +14,7 @@ use serde::Deserialize;
 
 use super::{
     FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig, TopologyConfig,
-    node, topology,
+    failure_detector::ADVERTISE_ATTRIBUTE, node, topology,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -108,7 +109,15 @@ impl Config {
             local.addresses.clone_from(&node.addresses);
             local.attributes.clone_from(&node.attributes);
         }
+        let advertised =
+            self.advertised().map(|address| (ADVERTISE_ATTRIBUTE.to_owned(), address.to_string()));
+        local.attributes.extend(advertised);
         local
+    }
+
+    /// Returns `advertise` of `[failure_detector]`.
+    pub(crate) fn advertised(&self) -> Option<SocketAddr> {
+        self.failure_detector.as_ref()?.advertise
     }
 
     /// Returns the errors of `[node]` that concern several options.

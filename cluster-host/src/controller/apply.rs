@@ -38,7 +38,8 @@ impl Controller {
     pub(crate) fn apply(&mut self, desired: &DesiredState) -> ConfigDiff {
         let now = clock::now();
         let diff = self.active.diff(desired);
-        if let Some(node) = &desired.config.node {
+        if desired.config.node.is_some() {
+            let node = desired.config.local_node(0);
             self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
         }
         self.apply_check(desired.config.node.as_ref().and_then(|node| node.check.as_ref()));
@@ -70,10 +71,8 @@ impl Controller {
 
     /// Passes all members to the failure detector, because their topologies may begin or cease to use it.
     fn watch_members(&mut self) {
-        let Some(detector) = &mut self.detector else { return };
         for (name, member) in &self.membership.snapshot().members {
-            detector
-                .set_member(name, Some(member.as_ref()).filter(|member| self.membership.is_watched(member)));
+            self.watch(name, Some(member));
         }
     }
 

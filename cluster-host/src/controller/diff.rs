@@ -64,6 +64,7 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("node.name", |one, other| node_name(one) != node_name(other)),
     ("failure_detector.port", |one, other| detector_address(one).0 != detector_address(other).0),
     ("failure_detector.bind", |one, other| detector_address(one).1 != detector_address(other).1),
+    ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
     ("api", |one, other| one.api != other.api),
     ("reload", |one, other| one.reload != other.reload),
     ("state", |one, other| one.state != other.state),

@@ -24,7 +24,7 @@ mod restart;
 mod spec;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     pin::{Pin, pin},
     sync::Arc,
     time::Instant,
@@ -32,13 +32,14 @@ use std::{
 
 use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
 use cluster_core::{
-    Explanation, Health, Membership, NodeName, Now,
+    Explanation, Health, Member, Membership, NodeName, Now,
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
 };
 use cluster_sdk::{LocalNode, LocalReport, Operation, StopReason};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
+pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNWATCHED_HELP, test_paths};
 use self::{
     check::{Checker, passes_last_check},
     diff::{ActiveState, RestartRequired},
@@ -120,6 +121,8 @@ pub(crate) struct Controller {
     is_announced: bool,
     /// Whether the daemon was isolated when the events were last published.
     is_isolated: bool,
+    /// Members that were logged as not watched.
+    unwatched: BTreeSet<NodeName>,
     /// Number of starts of all instances.
     starts: u64,
 }
@@ -148,6 +151,7 @@ impl Controller {
             published_local: LocalNode::default(),
             is_announced: false,
             is_isolated: false,
+            unwatched: BTreeSet::new(),
             starts: 0,
         }
     }
@@ -171,6 +175,7 @@ impl Controller {
             if let (Some(mut detector), Some(mut local)) = (detector, self.ctx.local_node.description()) {
                 local.node = local.node.with_left();
                 detector.set_local(local);
+                detector.close().await;
             }
             self.ctx.local_node.leave();
             self.publish_local_node(clock::now());
@@ -434,7 +439,11 @@ impl Controller {
                 let _gone = answer.send(self.membership.snapshot().revision);
             }
             Command::Explain(name, answer) => {
-                let _gone = answer.send(self.membership.explain(&name, clock::now()));
+                let mut explanation = self.membership.explain(&name, clock::now());
+                if let (Some(detector), Some(explanation)) = (&self.detector, &mut explanation) {
+                    detector.explain(explanation);
+                }
+                let _gone = answer.send(explanation);
             }
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name));
@@ -500,9 +509,14 @@ impl Controller {
         let snapshot = self.membership.snapshot();
         for event in &events {
             event_log::log_event(event, &snapshot);
-            if let (Some(detector), Some(name)) = (&mut self.detector, &event.node) {
-                detector
-                    .set_member(name, event.member.as_deref().filter(|it| self.membership.is_watched(it)));
+            event.node.iter().for_each(|name| self.watch(name, event.member.as_deref()));
+        }
+        if !snapshot.unwatched.iter().eq(&self.unwatched) {
+            let before = std::mem::replace(&mut self.unwatched, snapshot.unwatched.iter().cloned().collect());
+            for node in snapshot.unwatched.iter().filter(|name| !before.contains(*name)) {
+                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
+                // After a restart of the daemon, the first heartbeat has an address, and causes no event.
+                self.watch(node, snapshot.members.get(node).map(Arc::as_ref));
             }
         }
         match (std::mem::replace(&mut self.is_isolated, snapshot.is_isolated), snapshot.is_isolated) {
@@ -511,6 +525,14 @@ impl Controller {
             _ => {}
         }
         self.events.publish(events, snapshot);
+    }
+
+    /// Passes a member to the failure detector. `None` means that it was removed.
+    fn watch(&mut self, name: &NodeName, member: Option<&Member>) {
+        if let Some(detector) = &mut self.detector {
+            let member = member.filter(|member| self.membership.is_watched(member));
+            detector.set_member(name, member, self.membership.heartbeat_source(name));
+        }
     }
 
     fn execute(&mut self, effect: Effect) {

@@ -25,6 +25,9 @@ use crate::{
     status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready},
 };
 
+/// Maximum length of [`Topology::unwatched`].
+const UNWATCHED_MAX: usize = 50;
+
 /// Time between two checks whether each topology has answered, or a member is confirmed.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -162,12 +165,15 @@ impl HostHandle {
         }
         let stats = self.status.entries().into_iter();
         let topologies = stats.filter_map(|(name, stats)| {
+            let unwatched = snapshot.unwatched.iter().filter_map(|node| snapshot.members.get(node));
+            let unwatched = unwatched.filter(|member| member.topologies.iter().any(|it| it.name == name));
             Some(Topology {
                 strategy: stats.strategy,
                 plugin: stats.plugin,
                 connector: stats.connector,
                 status: snapshot.topologies.get(&name)?.as_ref().clone(),
                 members: members.get(&name).copied().unwrap_or_default(),
+                unwatched: unwatched.take(UNWATCHED_MAX).map(|member| member.name.clone()).collect(),
                 counters: stats.counters,
                 restarts: stats.restarts,
                 last_report: stats.last_report,

@@ -99,10 +99,10 @@ impl EventWriter {
     /// Publishes events and the snapshot after them. Without events, the members of the snapshot must be
     /// unchanged.
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
-        let Snapshot { topologies, unconfirmed, is_isolated, .. } = &self.latest;
+        let Snapshot { topologies, unconfirmed, unwatched, is_isolated, .. } = &self.latest;
         if events.is_empty()
-            && (topologies, unconfirmed, is_isolated)
-                == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.is_isolated)
+            && (topologies, unconfirmed, unwatched, is_isolated)
+                == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.unwatched, &snapshot.is_isolated)
         {
             return;
         }

@@ -50,7 +50,7 @@ fn secrets_are_one_or_a_list() {
 fn options_are_described() {
     let schema = cluster_sdk::schemars::schema_for!(Config);
     let options = schema.get("properties").and_then(Value::as_object).unwrap();
-    assert_eq!(options.len(), 16);
+    assert_eq!(options.len(), 17);
     for (name, option) in options {
         let description = option.get("description").and_then(Value::as_str).unwrap_or_default();
         assert!(description.contains("Default"), "{name}: {description:?}");
@@ -91,7 +91,7 @@ fn errors_show_the_fix() {
         &expect![[r#"
             allow[0]: "10.0.0.0/40" is not a network: write 10.0.0.0/8, fd00::/8 or a single address
             multicast_addr[1]: invalid IPv4 address syntax
-            multicast_adr: unknown key; did you mean `multicast_addr`? possible: `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`
+            multicast_adr: unknown key; did you mean `multicast_addr`? possible: `advertised_port`, `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`
             port: expected a whole number from 1 to 65535, found 0
             secret[1]: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }
             unicast[0]: "::1" is an IPv6 address, but heartbeats use IPv4; write 10.0.0.5, 10.0.0.5:45892, seed.example or seed.example:45892

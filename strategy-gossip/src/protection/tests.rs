@@ -41,7 +41,7 @@ fn name_in(datagram: &[u8], secret: Option<&str>) -> Option<String> {
     let mut buffer = Vec::new();
     let opened = protection.open(datagram, &mut buffer)?;
     let name = opened.message.sender.clone();
-    assert_eq!(opened, Opened { message: Message::of_libcluster(name.clone()), timestamp: None });
+    assert_eq!(opened, Opened { message: Message::of_libcluster(name.clone()), stamp: None });
     let name = name.as_str();
     let shown = name.replace(&"n".repeat(200), "…").replace(&"日".repeat(245), "…");
     Some(format!("{shown} ({})", name.chars().count()))
@@ -117,7 +117,7 @@ fn heartbeat(zone: &str) -> Message<'static> {
 #[test]
 fn only_a_complete_message_with_a_correct_padding_is_read() {
     const BLOCK_BYTES: usize = 16;
-    let plain = gossip(&[]).seal(&heartbeat("eu"), 0);
+    let plain = gossip(&[]).seal_any(&heartbeat("eu"), 0);
     let missing = BLOCK_BYTES - plain.len() % BLOCK_BYTES;
     assert!((2..BLOCK_BYTES).contains(&missing), "{missing}");
     let protection = gossip(&["s"]);
@@ -151,7 +151,7 @@ fn only_a_complete_message_with_a_correct_padding_is_read() {
 #[test]
 fn a_datagram_is_read_only_at_its_own_length() {
     for protection in [gossip(&[]), gossip(&["s"]), authenticated(&["s"])] {
-        let datagram = protection.seal(&heartbeat("eu"), 0);
+        let datagram = protection.seal_any(&heartbeat("eu"), 0);
         for length in 0..datagram.len() * 2 {
             let resized: Vec<_> = datagram.iter().copied().cycle().take(length).collect();
             assert_eq!(protection.open(&resized, &mut Vec::new()).is_some(), length == datagram.len());
@@ -163,7 +163,7 @@ fn a_datagram_is_read_only_at_its_own_length() {
 fn no_message_is_larger_than_a_datagram() {
     let read = |length: usize| {
         let plain = gossip(&[]);
-        let datagram = plain.seal(&heartbeat(&"x".repeat(length)), 0);
+        let datagram = plain.seal_any(&heartbeat(&"x".repeat(length)), 0);
         (datagram.len(), reads(&plain, &datagram, &heartbeat(&"x".repeat(length))))
     };
     let fits = DATAGRAM_BYTES_MAX - read(0).0;
@@ -184,7 +184,7 @@ fn all_secrets_are_read_and_the_first_one_is_used() {
     for new in [gossip, authenticated] {
         let steps = [new(&["old"]), new(&["old", "new"]), new(&["new", "old"]), new(&["new"])];
         for (sender, receivers) in [(0, 0..=2), (1, 0..=2), (2, 1..=3), (3, 1..=3)] {
-            let datagram = steps[sender].seal(&message, 1);
+            let datagram = steps[sender].seal_any(&message, 1);
             for (at, receiver) in steps.iter().enumerate() {
                 assert_eq!(reads(receiver, &datagram, &message), receivers.contains(&at), "{sender} to {at}");
             }
@@ -197,9 +197,9 @@ fn libcluster_accepts_the_copy_of_a_heartbeat_and_daemons_ignore_it() {
     let (protection, mut buffer) = (authenticated(&["s"]), Vec::new());
     let copy =
         Message { content: Content::ForLibcluster, ..Message::of_libcluster("a@10.0.0.2".parse().unwrap()) };
-    let datagram = protection.seal(&copy, 1_797_487_500_000);
+    let datagram = protection.seal(&copy, Stamp::Time(1_797_487_500_000));
     assert_eq!(Format::of(&datagram), Format::Authenticated);
-    AuthenticatedCipher::new("s").of(Header::Libcluster).open(&datagram, &mut buffer).unwrap();
+    AuthenticatedCipher::new("s").of(Prefix::Libcluster).open(&datagram, &mut buffer).unwrap();
     assert_eq!(buffer, [&1_797_487_500_000_u64.to_be_bytes(), &b"a@10.0.0.2"[..]].concat());
     assert!(reads(&protection, &datagram, &copy));
 }
@@ -216,7 +216,7 @@ proptest! {
             authenticated(&[&other]),
         ];
         for (at, sender) in protections.iter().enumerate() {
-            let datagram = sender.seal(&message, timestamp);
+            let datagram = sender.seal_any(&message, timestamp);
             for (to, receiver) in protections.iter().enumerate() {
                 prop_assert_eq!(reads(receiver, &datagram, &message), at == to);
             }
@@ -227,9 +227,9 @@ proptest! {
     fn random_bytes_are_not_read(junk in prop::collection::vec(any::<u8>(), 0..300), is_prefixed: bool) {
         let prefix = if is_prefixed { PREFIX } else { &[] };
         let plain = [prefix, &junk].concat();
-        let header = if is_prefixed { &b"CHAG\x01"[..] } else { b"LCAG\x01" };
+        let prefix = if is_prefixed { &b"CHAG\x01"[..] } else { b"LCAG\x01" };
         for protection in [gossip(&[]), gossip(&["s"]), authenticated(&["s"])] {
-            for datagram in [&plain, &Cipher::new("s").encrypt(&plain, 0), &[header, &junk].concat()] {
+            for datagram in [&plain, &Cipher::new("s").encrypt(&plain, 0), &[prefix, &junk].concat()] {
                 prop_assert!(protection.open(datagram, &mut Vec::new()).is_none());
             }
         }

@@ -1,7 +1,8 @@
 //! Addresses of the daemons that receive heartbeats by unicast, in addition to the configured ones.
 //!
 //! An address stays for an hour after its last heartbeat, even if its node has left. So a node that restarts,
-//! and the parts of a split network, find each other again after the seed has ended.
+//! and the parts of a split network, find each other again after the seed has ended. Deployments leave many such
+//! *former* addresses, and a datagram to each one waits for ARP. So they receive the heartbeats in turn.
 
 use std::{
     collections::BTreeMap,
@@ -12,21 +13,45 @@ use std::{
 use super::peers::PEERS_MAX;
 
 const KEPT_FOR: Duration = Duration::from_hours(1);
+/// Number of former addresses that receive one heartbeat.
+const FORMER_MAX: usize = 8;
 
-/// Addresses, each with the time when it was last learned.
 #[derive(Debug, Default)]
-pub(super) struct Destinations(BTreeMap<SocketAddrV4, Instant>);
+pub(super) struct Destinations {
+    /// Addresses, each with the time from which it is a former one.
+    addresses: BTreeMap<SocketAddrV4, Instant>,
+    /// Former address that has received the last heartbeat.
+    last_former: Option<SocketAddrV4>,
+}
 
 impl Destinations {
-    /// Adds or renews an address. Returns whether it is new.
-    pub(super) fn learn(&mut self, address: SocketAddrV4, now: Instant) -> bool {
-        let has_room = self.0.len() < PEERS_MAX || self.0.contains_key(&address);
-        has_room && self.0.insert(address, now).is_none()
+    /// Adds or renews an address for a time. Returns whether it is new, or was a former one.
+    pub(super) fn learn(&mut self, address: SocketAddrV4, timeout: Duration, now: Instant) -> bool {
+        let has_room = self.addresses.len() < PEERS_MAX || self.addresses.contains_key(&address);
+        has_room && self.addresses.insert(address, now + timeout).is_none_or(|until| until <= now)
     }
 
-    /// Returns the addresses, and removes the old ones.
-    pub(super) fn current(&mut self, now: Instant) -> Vec<SocketAddrV4> {
-        self.0.retain(|_, at| now.saturating_duration_since(*at) < KEPT_FOR);
-        self.0.keys().copied().collect()
+    /// Makes an address a former one, because its node has left.
+    pub(super) fn retire(&mut self, address: SocketAddrV4, now: Instant) {
+        self.addresses.entry(address).and_modify(|until| *until = now);
+    }
+
+    /// Returns the addresses of the living daemons.
+    pub(super) fn current(&self, now: Instant) -> Vec<SocketAddrV4> {
+        self.addresses.iter().filter(|(_, until)| now < **until).map(|(address, _)| *address).collect()
+    }
+
+    /// Returns the current addresses, and the next former ones.
+    pub(super) fn for_heartbeat(&mut self, now: Instant) -> Vec<SocketAddrV4> {
+        self.addresses.retain(|_, until| now.saturating_duration_since(*until) < KEPT_FOR);
+        let former = self.addresses.iter().filter(|(_, until)| **until <= now).map(|(address, _)| *address);
+        let (earlier, later): (Vec<_>, Vec<_>) =
+            former.partition(|address| Some(*address) <= self.last_former);
+        let mut addresses = self.current(now);
+        for address in later.into_iter().chain(earlier).take(FORMER_MAX) {
+            self.last_former = Some(address);
+            addresses.push(address);
+        }
+        addresses
     }
 }

@@ -1,10 +1,12 @@
 //! Requests for the member list, page by page.
 //!
 //! Only a few daemons answer a new node. Their heartbeats contain the number of members. If the new node
-//! knows fewer members, it requests the list from one of these daemons. All nodes receive each page, so if
+//! knows fewer members, it requests the list from one of these daemons. With multicast, all nodes receive each page, so if
 //! many nodes are new, only one of them needs to send requests.
 
 use std::time::{Duration, Instant};
+
+use cluster_sdk::NodeName;
 
 /// Wait of a new node for other answers, before its first request. The second value is the random part.
 const FIRST_REQUEST_WAIT: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(25));
@@ -21,6 +23,8 @@ const ATTEMPTS_MAX: u32 = 10;
 pub(super) struct Fetch {
     /// Number of members that another node knows.
     pub(super) members: u32,
+    /// That node. It receives the requests until one is not answered.
+    pub(super) source: Option<NodeName>,
     /// Last name that was received.
     pub(super) after: String,
     pub(super) due: Instant,
@@ -28,8 +32,14 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    pub(super) fn new(now: Instant, members: u32, random: &mut fastrand::Rng) -> Self {
-        Self { members, after: String::new(), due: soon(now, FIRST_REQUEST_WAIT, random), attempts: 0 }
+    pub(super) fn new(now: Instant, source: NodeName, members: u32, random: &mut fastrand::Rng) -> Self {
+        Self {
+            members,
+            source: Some(source),
+            after: String::new(),
+            due: soon(now, FIRST_REQUEST_WAIT, random),
+            attempts: 0,
+        }
     }
 
     /// Handles a page: the names from `after` to `last`.
@@ -50,6 +60,7 @@ impl Fetch {
 
     /// Records that a request is sent. Returns `false` after too many attempts.
     pub(super) fn attempt(&mut self, now: Instant) -> bool {
+        self.source.take_if(|_| self.attempts > 0);
         self.attempts += 1;
         self.due = now + RESPONSE_TIMEOUT;
         self.attempts <= ATTEMPTS_MAX

@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr},
     num::NonZeroU16,
     ops::Bound,
     time::{Duration, Instant},
@@ -40,9 +40,9 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of members above which heartbeats become less frequent, so that each node receives the same number
 /// of them.
 const FREQUENT_MEMBERS_MAX: u32 = 100;
-/// The same number while the failure detector watches all members. Then a node receives two heartbeats per
-/// second.
-const MONITORED_MEMBERS_MAX: u32 = 5;
+/// The same number while the failure detector watches all members. Then a node receives a heartbeat every
+/// two seconds.
+const MONITORED_MEMBERS_MAX: u32 = 2;
 /// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the
 /// time-out does not grow.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
@@ -99,8 +99,8 @@ struct Peer {
     incarnation: Option<u64>,
     /// Latest incarnation. It is kept while heartbeats of libcluster are reported.
     latest: Option<Latest>,
-    /// Hash of addresses and attributes, to detect a change.
-    record_hash: u64,
+    /// Hash of addresses and attributes, to detect a change. `None` until a heartbeat of the node itself arrives.
+    record_hash: Option<u64>,
     /// Address of the machine.
     from: Ipv4Addr,
     /// See [`Heartbeat::port`].
@@ -162,7 +162,7 @@ impl Peers {
         heartbeat: &Heartbeat,
     ) -> PeerUpdate {
         let name = heartbeat.node.name();
-        let record_hash = self.hasher.hash_one(heartbeat.node.entry_bytes());
+        let record_hash = Some(self.hasher.hash_one(heartbeat.node.entry_bytes()));
         let interval = heartbeat.interval.unwrap_or(self.heartbeat_interval);
         let mut latest = incarnation.map(|incarnation| Latest { incarnation, has_left: false, at: now });
         let mut update = PeerUpdate::New;
@@ -198,7 +198,7 @@ impl Peers {
             return update;
         }
         self.put(Peer {
-            node: reported(&heartbeat.node, incarnation, &self.allow),
+            node: reported(&heartbeat.node, incarnation, from, &self.allow),
             incarnation,
             latest,
             record_hash,
@@ -226,10 +226,10 @@ impl Peers {
         }
         let latest = incarnation.map(|incarnation| Latest { incarnation, has_left: false, at: received_at });
         self.put(Peer {
-            node: reported(node, incarnation, &self.allow),
+            node: reported(node, incarnation, heartbeat.from, &self.allow),
             incarnation,
             latest,
-            record_hash: 0,
+            record_hash: None,
             from: heartbeat.from,
             port: heartbeat.port,
             interval: heartbeat.interval,
@@ -261,7 +261,7 @@ impl Peers {
             node: with_incarnation(Node::new(name.clone()), incarnation),
             incarnation,
             latest: incarnation.map(|incarnation| Latest { incarnation, has_left: true, at: now }),
-            record_hash: 0,
+            record_hash: None,
             from,
             port: None,
             interval: self.heartbeat_interval,
@@ -288,7 +288,7 @@ impl Peers {
     }
 
     /// Returns the time after which a node is silent.
-    fn timeout(&self, interval: Duration) -> Duration {
+    pub(super) fn timeout(&self, interval: Duration) -> Duration {
         let factor = interval.as_secs_f64() / self.heartbeat_interval.as_secs_f64();
         self.heartbeat_timeout.mul_f64(factor.clamp(1.0, INTERVAL_FACTOR_MAX))
     }
@@ -310,6 +310,16 @@ impl Peers {
         let own = order(local);
         let daemons = self.peers.values().filter(|peer| peer.is_daemon() && peer.node.name() != new);
         daemons.filter(|peer| order(peer.node.name()) < own).take(ANSWERS_MAX).count() < ANSWERS_MAX
+    }
+
+    /// Whether this start of a node is known only from the member list of another daemon.
+    pub(super) fn is_only_listed(&self, name: &NodeName, incarnation: Option<u64>) -> bool {
+        self.peers.get(name).is_some_and(|peer| peer.record_hash.is_none() && peer.incarnation == incarnation)
+    }
+
+    /// Returns the machine of a node, and its [`Heartbeat::port`].
+    pub(super) fn address(&self, name: &NodeName) -> Option<(Ipv4Addr, Option<NonZeroU16>)> {
+        self.peers.get(name).map(|peer| (peer.from, peer.port))
     }
 
     /// Returns a random daemon.
@@ -471,8 +481,14 @@ impl Peer {
 }
 
 /// Returns the node to report: with the incarnation of the message, and only with addresses that `allow`
-/// accepts.
-fn reported(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
+/// accepts. If a daemon has a host name, the failure detector also needs the address `from`.
+fn reported(node: &Node, incarnation: Option<u64>, from: Ipv4Addr, allow: &Allow) -> Node {
+    let node = allowed(node, incarnation, allow);
+    let has_host_name = incarnation.is_some() && node.name().host().parse::<IpAddr>().is_err();
+    if has_host_name { node.with_source(from.into()) } else { node }
+}
+
+fn allowed(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
     let is_clean = !node.has_left()
         && node.incarnation().is_none()
         && (allow.is_everything() || node.addresses().all(|address| allow.address(address)));

@@ -27,7 +27,9 @@ pub enum Received {
     /// The datagram has already arrived, or is older than another one that has arrived. With two multicast
     /// groups, each datagram arrives twice.
     Duplicate,
-    /// The timestamp differs too much from the clock of this machine.
+    /// The sender has not answered a challenge yet, or it only receives.
+    Unproven,
+    /// The timestamp of a node with libcluster differs too much from the clock of this machine.
     ClockSkew,
     /// The name is new, and too many names are known from its machine.
     OverHostMax,
@@ -38,7 +40,7 @@ pub enum Received {
 }
 
 /// All results, in the order of their numbers.
-pub(crate) const ALL: [Received; 15] = [
+pub(crate) const ALL: [Received; 16] = [
     Received::Accepted,
     Received::Leave,
     Received::Own,
@@ -50,6 +52,7 @@ pub(crate) const ALL: [Received; 15] = [
     Received::NotAllowed,
     Received::Late,
     Received::Duplicate,
+    Received::Unproven,
     Received::ClockSkew,
     Received::OverHostMax,
     Received::OverNamesMax,
@@ -72,6 +75,7 @@ impl Received {
             Self::NotAllowed => "datagrams_not_allowed",
             Self::Late => "datagrams_late",
             Self::Duplicate => "datagrams_duplicate",
+            Self::Unproven => "datagrams_unproven",
             Self::ClockSkew => "datagrams_clock_skew",
             Self::OverHostMax => "datagrams_over_host_max",
             Self::OverNamesMax => "datagrams_over_names_max",

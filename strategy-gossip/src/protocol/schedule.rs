@@ -29,13 +29,22 @@ pub(super) struct Schedule {
     /// Time until which other nodes may ignore this start, because another one had a later incarnation. It is
     /// `None` after the first heartbeat that follows this time.
     ignored_until: Option<Instant>,
+    /// Whether the last regular heartbeat was a rare one.
+    was_rare: bool,
 }
 
 impl Schedule {
     /// Creates a schedule whose first heartbeat is due now.
     pub(super) fn new(now: Instant) -> Self {
         let ignored_until = Some(now + EARLIER_IGNORED_FOR);
-        Self { regular_at: now, requested_at: None, requested_from: now, regular_count: 0, ignored_until }
+        Self {
+            regular_at: now,
+            requested_at: None,
+            requested_from: now,
+            regular_count: 0,
+            ignored_until,
+            was_rare: false,
+        }
     }
 
     /// Whether the first heartbeats of the node have been sent.
@@ -59,15 +68,18 @@ impl Schedule {
         requested.map_or(self.regular_at, |at| at.min(self.regular_at))
     }
 
-    /// Returns whether to send a heartbeat now. The next regular one follows within `interval`.
+    /// Returns whether to send a heartbeat now. The next regular one follows within `interval`. If
+    /// heartbeats are rare, only the first one has a random time. The others use most of the interval.
     pub(super) fn handle_timeout(
         &mut self,
         now: Instant,
         interval: Duration,
+        is_rare: bool,
         random: &mut fastrand::Rng,
     ) -> bool {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
-        let mut next = || now + Duration::from_millis(random.u64(1..=interval_ms));
+        let least_ms = if is_rare && self.was_rare { interval_ms - interval_ms / 4 } else { 1 };
+        let mut next = || now + Duration::from_millis(random.u64(least_ms..=interval_ms));
         if self.regular_at.saturating_duration_since(now) > interval {
             // The interval has become shorter.
             self.regular_at = next();
@@ -77,6 +89,7 @@ impl Schedule {
         }
         if now >= self.regular_at {
             self.regular_at = next();
+            self.was_rare = is_rare;
             self.regular_count = self.regular_count.saturating_add(1);
         } else {
             self.requested_from = now + REQUESTED_INTERVAL;
@@ -115,7 +128,7 @@ mod tests {
             if now - start > total {
                 return sent;
             }
-            if schedule.handle_timeout(now, INTERVAL, &mut random) {
+            if schedule.handle_timeout(now, INTERVAL, false, &mut random) {
                 sent.push(now - start);
             }
         }

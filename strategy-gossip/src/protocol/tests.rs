@@ -1,11 +1,11 @@
-use cluster_sdk::{Node, datagram::timestamp};
+use cluster_sdk::Node;
 use expect_test::expect;
 
 use super::*;
 use crate::{protection::PREFIX, runtime::now};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
+const HOST: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), 45_892);
 
 fn protection(kind: &str) -> Protection {
     match kind {
@@ -27,6 +27,24 @@ fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
     protocol.set_local(local, now().instant);
     protocol.set_protection(protection(kind), now().instant);
     protocol
+}
+
+fn named(name: &str, seed: u64, kind: &str) -> Protocol {
+    let mut protocol = Protocol::new(&Config::default(), seed, now());
+    let local = LocalNode { cluster: "blue".to_owned(), name: name.parse().ok(), ..LocalNode::default() };
+    protocol.set_local(local, now().instant);
+    protocol.set_protection(protection(kind), now().instant);
+    protocol
+}
+
+/// Passes the datagrams of two daemons to each other, until none is due.
+fn exchange([one, other]: [&mut Protocol; 2], now: Now) {
+    let pass = |from: &mut Protocol, to: &mut Protocol| {
+        let transmits = from.poll_transmit(now);
+        transmits.iter().for_each(|transmit| _ = to.handle_datagram(now, HOST, &transmit.datagram));
+        transmits.len()
+    };
+    while pass(one, other) + pass(other, one) > 0 {}
 }
 
 fn message(name: &str, cluster: &str, incarnation: u64, content: Content<'static>) -> Message<'static> {
@@ -57,7 +75,7 @@ fn libcluster(name: &str) -> Vec<u8> {
 /// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue` that
 /// allows 10.0.0.0/8.
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
-    let seal = |message| protection("plain").seal(&message, 0);
+    let seal = |message| protection("plain").seal_any(&message, 0);
     let without_incarnation = Message { incarnation: None, ..leave("b@10.0.0.3", "blue", 0) };
     vec![
         ("new", seal(alive("a@10.0.0.2", "blue", 5))),
@@ -85,7 +103,7 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ("leaving, without incarnation", seal(without_incarnation)),
         ("junk", b"junk".to_vec()),
         ("nothing", Vec::new()),
-        ("encrypted", protection("encrypted").seal(&alive("a@10.0.0.2", "blue", 5), 0)),
+        ("encrypted", protection("encrypted").seal_any(&alive("a@10.0.0.2", "blue", 5), 0)),
         ("too large", vec![0; DATAGRAM_BYTES_MAX + 1]),
     ]
 }
@@ -142,7 +160,7 @@ fn a_new_node_is_answered_within_20_ms_and_a_known_one_is_not() {
     let start = now();
     assert_eq!(protocol.poll_transmit(start).len(), 2, "one heartbeat, and its copy for libcluster");
     let regular = protocol.poll_timeout().unwrap();
-    let heartbeat = protection("plain").seal(&alive("a@10.0.0.2", "blue", 5), 0);
+    let heartbeat = protection("plain").seal_any(&alive("a@10.0.0.2", "blue", 5), 0);
     protocol.handle_datagram(start, HOST, &heartbeat);
     protocol.poll_changes(start.instant);
     let answer = protocol.poll_timeout().unwrap();
@@ -158,7 +176,7 @@ fn nothing_is_read_or_sent_until_the_secret_is_known() {
     let mut protocol = Protocol::new(&Config::default(), 1, now());
     protocol
         .set_local(LocalNode { name: Some("me@h".parse().unwrap()), ..LocalNode::default() }, now().instant);
-    let datagram = protection("plain").seal(&alive("a@h", "", 5), 0);
+    let datagram = protection("plain").seal_any(&alive("a@h", "", 5), 0);
     assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::Unreadable);
     assert!(protocol.poll_transmit(now()).is_empty() && protocol.poll_timeout().is_none());
 }
@@ -167,7 +185,7 @@ fn nothing_is_read_or_sent_until_the_secret_is_known() {
 fn the_list_of_other_clusters_is_limited() {
     let mut protocol = protocol(None, "plain");
     for number in 0..1_000 {
-        let datagram = protection("plain").seal(&alive("a@10.0.0.2", &format!("green{number}"), 1), 0);
+        let datagram = protection("plain").seal_any(&alive("a@10.0.0.2", &format!("green{number}"), 1), 0);
         assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::OtherCluster);
     }
     assert_eq!(protocol.other_clusters.len(), OTHER_CLUSTERS_MAX);
@@ -180,17 +198,16 @@ fn invalid_datagrams_change_nothing() {
     const FLOOD: u32 = 10_000;
     let mut random = fastrand::Rng::with_seed(1);
     for kind in ["plain", "encrypted", "authenticated"] {
-        let (mut protocol, start) = (protocol(Some("10.0.0.0/8"), kind), now());
-        let (wall, protection) = (timestamp(start.wall), protection(kind));
-        let known = |timestamp| protection.seal(&alive("a@10.0.0.2", "blue", 5), timestamp);
-        assert_eq!(protocol.handle_datagram(start, HOST, &known(wall)), Received::Accepted);
+        let (mut protocol, mut other) = (protocol(Some("10.0.0.0/8"), kind), named("a@10.0.0.2", 2, kind));
+        let (start, protection) = (now(), protection(kind));
+        exchange([&mut protocol, &mut other], start);
         protocol.poll_transmit(Now { instant: start.instant + ANSWER_DELAY_MAX, ..start });
         let before = format!("{:?}", protocol.poll_changes(start.instant).unwrap());
         let timeout = protocol.poll_timeout();
 
         // `allow` excludes the name in the damaged heartbeats, so that no random change makes them
         // acceptable.
-        let template = protection.seal(&alive("x@192.0.2.1", "blue", 7), wall + 1);
+        let template = protection.seal_any(&alive("x@192.0.2.1", "blue", 7), 1);
         for number in 0..FLOOD {
             let mut datagram = template.clone();
             match number % 3 {
@@ -207,7 +224,21 @@ fn invalid_datagrams_change_nothing() {
         }
         assert_eq!(protocol.poll_timeout(), timeout);
         assert!(protocol.poll_changes(start.instant + TIMEOUT / 2).is_none());
-        assert_eq!(protocol.handle_datagram(start, HOST, &known(wall + 2)), Received::Accepted);
+        other.request_heartbeat(start.instant);
+        let known = other.poll_transmit(Now { instant: start.instant + TIMEOUT, ..start }).remove(0).datagram;
+        assert_eq!(protocol.handle_datagram(start, HOST, &known), Received::Accepted);
         assert_eq!(format!("{:?}", protocol.poll_changes(start.instant + TIMEOUT / 2).unwrap()), before);
     }
+}
+
+#[test]
+fn a_daemon_without_a_name_proves_others_and_is_no_member() {
+    let (mut member, mut observer) = (named("a@db.example", 1, "s"), named("", 2, "s"));
+    let now = now();
+    exchange([&mut member, &mut observer], now);
+    assert!(member.poll_changes(now.instant).is_none());
+    assert_eq!(
+        format!("{:?}", observer.poll_changes(now.instant).unwrap().upserts),
+        r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2"})]"#
+    );
 }

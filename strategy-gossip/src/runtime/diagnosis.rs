@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{Check, LocalNode, datagram};
+use cluster_sdk::{Check, LocalNode};
 use tokio::time::{Instant, timeout_at};
 
 use super::{now, secrets::Secrets, socket::OpenSocket};
@@ -15,7 +15,8 @@ use crate::{
     config::{Config, DEFAULT_GROUPS, StrategyKind},
     message::Content,
     probe::{is_probe, new_probe},
-    protection::{DATAGRAM_BYTES_MAX, Format, Protection},
+    protection::{DATAGRAM_BYTES_MAX, Format, Protection, Stamp},
+    timestamps::timestamp,
 };
 
 /// Shortest and longest time to listen.
@@ -117,27 +118,26 @@ impl Observer<'_> {
                 break;
             }
             let sends = Instant::now() >= due && !self.observation.has_probe && socket.group_error.is_none();
-            // Datagrams of the other groups are received when this ends.
-            let _timeout =
-                timeout_at(deadline.min(Instant::now() + PROBE_INTERVAL), socket.ready(sends)).await;
             if sends {
-                let results = groups.iter().map(|group| socket.try_send(&probe, *group));
+                let results = groups.iter().map(|group| socket.send_to_group(&probe, *group));
                 let result = results.fold(Ok(false), Result::and);
                 sent = result.map(|_taken| ()).map_err(|err| (err.to_string(), err.help));
                 due = Instant::now() + PROBE_INTERVAL;
             }
+            // Datagrams of the other groups are received when this ends.
+            let _timeout = timeout_at(deadline.min(Instant::now() + PROBE_INTERVAL), socket.ready()).await;
             while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                 let datagram = buffer.get(..bytes).unwrap_or_default();
                 if datagram == probe {
                     self.observation.has_probe = true;
                 } else {
-                    self.observe(datagram, from);
+                    self.observe(datagram, *from.ip());
                 }
             }
             for (group, socket) in &elsewhere {
                 while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                     if Format::of(buffer.get(..bytes).unwrap_or_default()) != Format::Unknown {
-                        self.observation.elsewhere.insert(*group, from);
+                        self.observation.elsewhere.insert(*group, *from.ip());
                     }
                 }
             }
@@ -164,7 +164,10 @@ impl Observer<'_> {
         }
         let name = message.sender.to_string();
         let cluster = message.cluster.filter(|cluster| *cluster != self.local.cluster);
-        let skew = opened.timestamp.map(|timestamp| timestamp.abs_diff(datagram::timestamp(now().wall)));
+        let skew = match opened.stamp {
+            Some(Stamp::Time(time)) => Some(time.abs_diff(timestamp(now().wall))),
+            Some(Stamp::Header(_)) | None => None,
+        };
         let skew = skew.map(Duration::from_millis).filter(|skew| *skew > self.config.max_clock_skew.get());
         if let Some(cluster) = cluster {
             insert(&mut observation.clusters, cluster.into_owned(), from);
@@ -334,13 +337,13 @@ fn check_clocks(observation: &Observation) -> Option<Check> {
     let starts = observation.nodes.iter().filter_map(|(name, start)| Some((name, (*start)?)));
     let times: Vec<_> = starts.filter(|(_, start)| TIMES.contains(start)).collect();
     let (name, latest) = times.iter().max_by_key(|(_, start)| *start)?;
-    let ahead = Duration::from_millis(latest.saturating_sub(datagram::timestamp(now().wall)));
+    let ahead = Duration::from_millis(latest.saturating_sub(timestamp(now().wall)));
     if ahead > AHEAD_MAX {
         let message = format!(
             "{name} started {} s in the future: its clock is ahead, or this one is behind",
             ahead.as_secs()
         );
-        return Some(Check::fail("clocks", message, help));
+        return Some(Check::warn("clocks", message, help));
     }
     Some(Check::pass("clocks", format!("none of {} nodes started in the future", times.len())))
 }

@@ -1,12 +1,13 @@
 //! Running topology: connects the protocol with the sockets and the daemon.
 
 use std::{
+    hash::{BuildHasher as _, RandomState},
     net::Ipv4Addr,
     time::{Duration, Instant},
 };
 
 use cluster_sdk::{Context, Now, Reason};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{
     now,
@@ -32,8 +33,6 @@ const SILENT_INTERVALS: u32 = 3;
 const LEAVE_COPIES: usize = 3;
 /// Time between these copies, because consecutive datagrams are often lost together.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
-/// Maximum time until the kernel accepts the leave messages.
-const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time after a change of the local node in which messages of its previous incarnation may still arrive.
 const LATE_MAX: Duration = Duration::from_secs(2);
 /// Time after the last such datagram when a problem that datagrams reveal counts as solved.
@@ -71,8 +70,9 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(config: Config, kind: StrategyKind, ctx: Context, now: Now) -> Self {
         let mut session = Self {
-            protocol: Protocol::new(&config, fastrand::u64(..), now),
-            transport: Transport::new(&config, now.instant),
+            // The keys of this hasher come from the random generator of the system.
+            protocol: Protocol::new(&config, RandomState::new().hash_one(now.wall), now),
+            transport: Transport::new(&config, kind == StrategyKind::Authenticated, now.instant),
             secrets: Secrets::new(&config, kind),
             secret_due: now.instant,
             received_at: now.instant,
@@ -141,12 +141,8 @@ impl Session {
         if self.transport.retry_at().is_some_and(|due| at >= due) {
             self.open(at);
         }
-        let datagrams = self.protocol.poll_transmit(now);
-        if !datagrams.is_empty() {
-            self.transport.set_learned(self.protocol.destinations(at));
-            let sent = self.transport.send(at, datagrams, &mut self.health);
-            self.count_sent(sent);
-        }
+        let sent = self.transport.send(at, self.protocol.poll_transmit(now), &mut self.health);
+        self.count_sent(sent);
         if let Some(changes) = self.protocol.poll_changes(at)
             && let Err(refused) = self.ctx.apply(changes)
         {
@@ -188,7 +184,9 @@ impl Session {
     }
 
     fn open(&mut self, now: Instant) {
-        self.transport.open(now, &self.config, &mut self.health);
+        if let Some(port) = self.transport.open(now, &self.config, &mut self.health) {
+            self.protocol.set_private_port(port);
+        }
         self.received_at = now;
         self.protocol.request_heartbeat(now);
     }
@@ -221,11 +219,8 @@ impl Session {
         self.open(now);
     }
 
-    /// Handles a socket that is ready: sends the waiting datagrams, and receives a batch of datagrams.
-    /// Returns whether there may be more.
+    /// Receives a batch of datagrams. Returns whether there may be more.
     pub(super) fn handle_ready(&mut self, now: Now) -> bool {
-        let sent = self.transport.send_unsent(now.instant, &mut self.health);
-        self.count_sent(sent);
         let mut tally = Tally::default();
         let mut count = 0;
         while count < BATCH_DATAGRAMS_MAX {
@@ -236,9 +231,9 @@ impl Session {
                     let received = self.protocol.handle_datagram(now, from, datagram);
                     tally.add(received);
                     if received == Received::Unreadable {
-                        log_format(&mut self.logged_formats, Format::of(datagram), from);
+                        log_format(&mut self.logged_formats, Format::of(datagram), *from.ip());
                     }
-                    self.handle_received(now.instant, from, received);
+                    self.handle_received(now.instant, *from.ip(), received);
                 }
                 Ok(None) => break,
                 Err(err) => {
@@ -276,8 +271,9 @@ impl Session {
             }
             Received::ClockSkew => {
                 let skew = self.config.max_clock_skew;
-                let reason =
-                    format!("heartbeats of {from} are ignored: its clock differs by more than {skew}");
+                let reason = format!(
+                    "heartbeats of libcluster at {from} are ignored: its clock differs by more than {skew}"
+                );
                 (Problem::Clock, Reason::new(reason).with_help("synchronise the clocks with NTP"))
             }
             Received::OverHostMax => {
@@ -314,7 +310,6 @@ impl Session {
 
     /// Sends the leave message of the local node.
     pub(super) async fn send_leave(&mut self) {
-        self.transport.set_learned(self.protocol.destinations(now().instant));
         for copy in 0..LEAVE_COPIES {
             if copy > 0 {
                 sleep(LEAVE_INTERVAL).await;
@@ -323,12 +318,6 @@ impl Session {
             let sent = self.transport.send(now().instant, vec![leave], &mut self.health);
             self.count_sent(sent);
         }
-        let send_all = async {
-            while self.transport.has_unsent() && self.transport.ready().await.is_ok() {
-                self.transport.send_unsent(now().instant, &mut self.health);
-            }
-        };
-        timeout(LEAVE_TIMEOUT, send_all).await.unwrap_or_default();
     }
 }
 

@@ -1,4 +1,8 @@
-//! UDP socket, with the options that libcluster uses.
+//! UDP sockets: one with the port and the options of libcluster, and a private one.
+//!
+//! Several processes can share the first port, and only one of them receives a unicast datagram. So challenges
+//! and their answers also go to the private port. They come from the private port too, so that a stateful firewall
+//! takes them for replies.
 
 use std::{
     fmt,
@@ -6,9 +10,11 @@ use std::{
     net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket as StdUdpSocket},
 };
 
+use cluster_datagram::SpareSocket;
 use cluster_sdk::Reason;
+use socket2::SockRef;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
-use tokio::{io::Interest, net::UdpSocket};
+use tokio::net::UdpSocket;
 
 use crate::{config::Config, platform};
 
@@ -19,7 +25,10 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// Open socket.
 #[derive(Debug)]
 pub(super) struct OpenSocket {
-    socket: UdpSocket,
+    shared: UdpSocket,
+    private: Option<UdpSocket>,
+    spare: SpareSocket,
+    if_addr: Ipv4Addr,
     /// Why a multicast group could not be joined. Unicast still works.
     pub(super) group_error: Option<SocketError>,
 }
@@ -60,36 +69,76 @@ impl OpenSocket {
             .bind(&SockAddr::from(address))
             .map_err(|source| error(format!("bind {address}"), source, bind_help))?;
         let group_error = if config.broadcast_only { None } else { join(&socket, config).err() };
-        let socket = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
-        Ok(Self { socket, group_error })
+        let shared = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
+        Ok(Self {
+            shared,
+            private: None,
+            spare: SpareSocket::default(),
+            if_addr: config.if_addr,
+            group_error,
+        })
     }
 
-    /// Waits until a datagram can be received or, if `sends`, sent.
-    pub(super) async fn ready(&self, sends: bool) -> io::Result<()> {
-        let interest = if sends { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
-        self.socket.ready(interest).await.map(|_ready| ())
+    /// Opens the private socket, and returns its port.
+    pub(super) fn open_private(&mut self) -> Result<u16, SocketError> {
+        let mut open = || {
+            let socket = StdUdpSocket::bind((self.if_addr, 0))?;
+            socket.set_nonblocking(true)?;
+            drop(SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
+            Ok(self.private.insert(UdpSocket::from_std(socket)?).local_addr()?.port())
+        };
+        open().map_err(|source| error("open a second UDP socket", source, bind_help))
     }
 
-    /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
-    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, Ipv4Addr)>> {
-        loop {
-            match self.socket.try_recv_from(buffer) {
-                Ok((bytes, SocketAddr::V4(from))) => return Ok(Some((bytes, *from.ip()))),
-                Ok((_, SocketAddr::V6(_))) => {}
-                Err(err) if err.kind() == ErrorKind::WouldBlock => return Ok(None),
-                Err(err) if err.kind() == ErrorKind::Interrupted => {}
-                Err(err) => return Err(err),
-            }
+    /// Waits until a datagram can be received.
+    pub(super) async fn ready(&self) -> io::Result<()> {
+        tokio::select! {
+            ready = self.shared.readable() => ready,
+            Some(ready) = async { Some(self.private.as_ref()?.readable().await) } => ready,
         }
     }
 
-    /// Sends one datagram. Returns `false` if the kernel has no room at the moment.
-    pub(super) fn try_send(&self, datagram: &[u8], to: SocketAddrV4) -> Result<bool, SocketError> {
-        match self.socket.try_send_to(datagram, to.into()) {
+    /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
+    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, SocketAddrV4)>> {
+        for socket in [&self.shared].into_iter().chain(&self.private) {
+            loop {
+                match socket.try_recv_from(buffer) {
+                    Ok((bytes, SocketAddr::V4(from))) => return Ok(Some((bytes, from))),
+                    Ok((_, SocketAddr::V6(_))) => {}
+                    Err(err) if err.kind() == ErrorKind::WouldBlock => break,
+                    Err(err) if err.kind() == ErrorKind::Interrupted => {}
+                    Err(err) => return Err(err),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends a datagram to a group, without waiting. Returns `false` if the kernel has no room at the moment.
+    pub(super) fn send_to_group(&self, datagram: &[u8], to: SocketAddrV4) -> Result<bool, SocketError> {
+        match SockRef::from(&self.shared).send_to(datagram, &to.into()) {
             Ok(_) => Ok(true),
             Err(err) if err.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(source) => Err(error(format!("send to {to}"), source, send_help)),
         }
+    }
+
+    /// Sends a datagram to one machine, without waiting.
+    pub(super) fn send(
+        &mut self,
+        datagram: &[u8],
+        to: SocketAddrV4,
+        is_private: bool,
+    ) -> Result<(), SocketError> {
+        let socket = self.private.as_ref().filter(|_| is_private).unwrap_or(&self.shared);
+        // tokio cannot send until it has seen the socket ready.
+        let sent = match SockRef::from(socket).send_to(datagram, &to.into()) {
+            Err(err) if err.kind() == ErrorKind::WouldBlock => {
+                self.spare.send(self.if_addr.into(), datagram, to.into())
+            }
+            sent => sent.map(drop),
+        };
+        sent.map_err(|source| error(format!("send to {to}"), source, send_help))
     }
 
     /// Returns the error for a socket that does not receive any more.
@@ -159,12 +208,11 @@ mod tests {
         let [a, b, c] = [&config, &config, &other].map(|config| OpenSocket::try_new(config).unwrap());
         assert!([&a, &b, &c].iter().all(|open| open.group_error.is_none()));
         let group = |config: &Config| SocketAddrV4::new(config.multicast_addr[0], config.port.get());
-        a.ready(true).await.unwrap();
-        assert!(a.try_send(b"hello", group(&config)).unwrap());
-        assert!(a.try_send(b"other", group(&other)).unwrap());
+        assert!(a.send_to_group(b"hello", group(&config)).unwrap());
+        assert!(a.send_to_group(b"other", group(&other)).unwrap());
         for (open, expected) in [(&a, "hello"), (&b, "hello"), (&c, "other")] {
             let mut buffer = [0; 16];
-            open.ready(false).await.unwrap();
+            open.ready().await.unwrap();
             let (bytes, _) = open.try_receive(&mut buffer).unwrap().unwrap();
             assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), expected);
             assert_eq!(open.try_receive(&mut buffer).unwrap(), None);

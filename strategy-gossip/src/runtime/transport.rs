@@ -1,10 +1,9 @@
 //! Sends and receives datagrams. If the socket fails, it is opened again after a while.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::BTreeSet,
     future, io,
     net::{Ipv4Addr, SocketAddrV4},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,12 +16,11 @@ use super::{
 use crate::{
     config::Config,
     health::{Health, Problem},
+    protocol::{Recipients, Transmit},
 };
 
 /// Time between attempts to open the socket.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(500), cap: Duration::from_secs(30) };
-/// Maximum number of datagrams that wait for the kernel.
-const UNSENT_MAX: usize = 1 << 16;
 
 /// Socket with its destinations.
 #[derive(Debug)]
@@ -35,9 +33,8 @@ pub(super) struct Transport {
     /// Addresses of each entry of `unicast`.
     resolved: Vec<Vec<SocketAddrV4>>,
     unicast: BTreeSet<SocketAddrV4>,
-    learned: Vec<SocketAddrV4>,
-    /// Datagrams for which the kernel had no room yet.
-    unsent: VecDeque<(Arc<[u8]>, SocketAddrV4)>,
+    /// Whether the protocol has challenges, which need a private port.
+    has_challenges: bool,
     random: fastrand::Rng,
 }
 
@@ -45,13 +42,19 @@ pub(super) struct Transport {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sent {
     pub(super) sent: u64,
-    /// Datagrams that were discarded, because too many wait for the kernel.
+    /// Datagrams that the kernel has refused.
     pub(super) dropped: u64,
+}
+
+impl Sent {
+    fn add(&mut self, is_sent: bool) {
+        *if is_sent { &mut self.sent } else { &mut self.dropped } += 1;
+    }
 }
 
 impl Transport {
     /// Creates a transport that is not open yet.
-    pub(super) fn new(config: &Config, now: Instant) -> Self {
+    pub(super) fn new(config: &Config, has_challenges: bool, now: Instant) -> Self {
         let group = |address: &Ipv4Addr| SocketAddrV4::new(*address, config.port.get());
         Self {
             socket: None,
@@ -60,8 +63,7 @@ impl Transport {
             groups: config.multicast_addr.iter().map(group).collect(),
             resolved: vec![Vec::new(); config.unicast.len()],
             unicast: BTreeSet::new(),
-            learned: Vec::new(),
-            unsent: VecDeque::new(),
+            has_challenges,
             random: fastrand::Rng::new(),
         }
     }
@@ -76,13 +78,17 @@ impl Transport {
     }
 
     /// Opens the socket, or opens it again. If a group cannot be joined, the socket is used for unicast
-    /// meanwhile.
-    pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Health) {
+    /// meanwhile. Returns the private port, if there is one.
+    pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Health) -> Option<u16> {
         // The old socket would receive a part of the datagrams.
         self.socket = None;
         self.retry_at = None;
-        match OpenSocket::try_new(config) {
-            Ok(socket) => {
+        let opened = OpenSocket::try_new(config).and_then(|mut socket| {
+            let private_port = self.has_challenges.then(|| socket.open_private()).transpose()?;
+            Ok((socket, private_port))
+        });
+        match opened {
+            Ok((socket, private_port)) => {
                 match &socket.group_error {
                     None => health.clear(Problem::Socket),
                     // With seeds, a machine needs no route for multicast.
@@ -92,8 +98,12 @@ impl Transport {
                     Some(err) => self.retry(now, Problem::Socket, err, health),
                 }
                 self.socket = Some(socket);
+                private_port
             }
-            Err(err) => self.retry(now, Problem::Socket, &err, health),
+            Err(err) => {
+                self.retry(now, Problem::Socket, &err, health);
+                None
+            }
         }
     }
 
@@ -103,16 +113,16 @@ impl Transport {
         self.retry(now, Problem::Socket, &OpenSocket::receive_error(source), health);
     }
 
-    /// Waits until a datagram can be received, or waiting datagrams can be sent.
+    /// Waits until a datagram can be received.
     pub(super) async fn ready(&self) -> io::Result<()> {
         match &self.socket {
-            Some(socket) => socket.ready(!self.unsent.is_empty()).await,
+            Some(socket) => socket.ready().await,
             None => future::pending().await,
         }
     }
 
     /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
-    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, Ipv4Addr)>> {
+    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, SocketAddrV4)>> {
         match &self.socket {
             Some(socket) => socket.try_receive(buffer),
             None => Ok(None),
@@ -128,43 +138,42 @@ impl Transport {
         std::mem::replace(&mut self.unicast, unicast) != self.unicast
     }
 
-    /// Sets the addresses that the protocol has learned.
-    pub(super) fn set_learned(&mut self, addresses: Vec<SocketAddrV4>) {
-        self.learned = addresses;
-        self.learned.retain(|address| !self.unicast.contains(address));
-    }
-
-    /// Sends each datagram to all destinations.
-    pub(super) fn send(&mut self, now: Instant, datagrams: Vec<Vec<u8>>, health: &mut Health) -> Sent {
-        let Some(socket) = &self.socket else { return Sent::default() };
-        // If the interface of the groups does not exist, the routing table would choose another one.
-        let groups = self.groups.iter().filter(|_| socket.group_error.is_none());
-        for datagram in datagrams {
-            let datagram: Arc<[u8]> = datagram.into();
-            let destinations = groups.clone().chain(&self.unicast).chain(&self.learned);
-            self.unsent.extend(destinations.map(|to| (Arc::clone(&datagram), *to)));
-        }
-        let excess = self.unsent.len().saturating_sub(UNSENT_MAX);
-        self.unsent.drain(..excess);
-        let count = self.send_unsent(now, health);
-        Sent { dropped: count.dropped + excess as u64, ..count }
-    }
-
-    /// Sends datagrams as long as the kernel has room for them.
-    pub(super) fn send_unsent(&mut self, now: Instant, health: &mut Health) -> Sent {
+    /// Sends datagrams, without waiting.
+    pub(super) fn send(&mut self, now: Instant, transmits: Vec<Transmit>, health: &mut Health) -> Sent {
         let mut count = Sent::default();
-        let Some(socket) = self.socket.as_ref().filter(|_| !self.unsent.is_empty()) else { return count };
-        let (mut group_error, mut unicast_error) = (None, None);
-        while let Some((datagram, to)) = self.unsent.front() {
-            match socket.try_send(datagram, *to) {
-                Ok(true) => count.sent += 1,
-                Ok(false) => return count,
-                Err(err) if self.groups.contains(to) => group_error = Some(err),
-                Err(err) if self.unicast.contains(to) => unicast_error = unicast_error.or(Some(err)),
-                // The machine at a learned address may no longer exist.
-                Err(_) => count.dropped += 1,
+        let Some(socket) = &mut self.socket else { return count };
+        let (mut group_error, mut unicast_error, mut is_configured) = (None, None, false);
+        for Transmit { datagram, to } in transmits {
+            let further = match to {
+                Recipients::Daemon(to) => {
+                    let private = SocketAddrV4::new(*to.source.ip(), to.private_port);
+                    count.add(socket.send(&datagram, to.source, false).is_ok());
+                    count.add(socket.send(&datagram, private, true).is_ok());
+                    continue;
+                }
+                Recipients::Configured(further) => further,
+            };
+            is_configured = true;
+            // If the interface of the groups does not exist, the routing table would choose another one.
+            for group in self.groups.iter().filter(|_| socket.group_error.is_none()) {
+                let sent = socket.send_to_group(&datagram, *group);
+                count.add(sent.unwrap_or_else(|err| {
+                    group_error = Some(err);
+                    false
+                }));
             }
-            self.unsent.pop_front();
+            for seed in &self.unicast {
+                let error = socket.send(&datagram, *seed, false).err();
+                count.add(error.is_none());
+                unicast_error = unicast_error.or(error);
+            }
+            // The machine at a learned address may no longer exist, so an error is no problem.
+            for address in further.into_iter().filter(|address| !self.unicast.contains(address)) {
+                count.add(socket.send(&datagram, address, false).is_ok());
+            }
+        }
+        if !is_configured {
+            return count;
         }
         match (group_error, unicast_error) {
             // The interface may have been replaced by another one, which a new socket finds.
@@ -176,10 +185,6 @@ impl Transport {
             self.failures = 0;
         }
         count
-    }
-
-    pub(super) fn has_unsent(&self) -> bool {
-        self.is_open() && !self.unsent.is_empty()
     }
 
     /// Schedules another attempt to open the socket.
@@ -204,15 +209,9 @@ mod tests {
         (receiver, port)
     }
 
-    /// Sends until the kernel has taken all datagrams.
-    async fn send_all(transport: &mut Transport, datagrams: Vec<Vec<u8>>, health: &mut Health) -> u64 {
-        let now = crate::runtime::now().instant;
-        let mut sent = transport.send(now, datagrams, health).sent;
-        while transport.has_unsent() {
-            transport.ready().await.unwrap();
-            sent += transport.send_unsent(now, health).sent;
-        }
-        sent
+    fn send_hello(transport: &mut Transport, health: &mut Health) -> u64 {
+        let hello = Transmit { datagram: b"hello".to_vec(), to: Recipients::Configured(Vec::new()) };
+        transport.send(crate::runtime::now().instant, vec![hello], health).sent
     }
 
     /// If the interface of `multicast_if` does not exist, nothing is sent to the groups.
@@ -226,12 +225,12 @@ mod tests {
             ..Config::default()
         };
         let (now, mut health) = (crate::runtime::now().instant, Health::default());
-        let mut transport = Transport::new(&config, now);
+        let mut transport = Transport::new(&config, false, now);
         transport.open(now, &config, &mut health);
         assert!(health.has(Problem::Socket));
-        assert_eq!(send_all(&mut transport, vec![b"hello".to_vec()], &mut health).await, 0);
+        assert_eq!(send_hello(&mut transport, &mut health), 0);
         transport.set_resolved(0, vec![SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)]);
-        assert_eq!(send_all(&mut transport, vec![b"hello".to_vec()], &mut health).await, 1);
+        assert_eq!(send_hello(&mut transport, &mut health), 1);
         let mut buffer = [0; 16];
         assert_eq!(receiver.recv(&mut buffer).unwrap(), 5);
     }
@@ -246,7 +245,7 @@ mod tests {
             ..Config::default()
         };
         let (now, mut health) = (crate::runtime::now().instant, Health::default());
-        let mut transport = Transport::new(&config, now);
+        let mut transport = Transport::new(&config, false, now);
         transport.open(now, &config, &mut health);
         // 127.0.0.0/8 belongs to this machine. Only the last address has a receiver.
         let addresses = (1..5_000_u32).map(|number| Ipv4Addr::from(0x7f01_0000 + number));
@@ -254,7 +253,7 @@ mod tests {
             addresses.chain([Ipv4Addr::LOCALHOST]).map(|address| SocketAddrV4::new(address, port));
         transport.set_resolved(0, addresses.collect());
         let groups = u64::try_from(config.multicast_addr.len()).unwrap();
-        assert_eq!(send_all(&mut transport, vec![b"hello".to_vec()], &mut health).await, 5_000 + groups);
+        assert_eq!(send_hello(&mut transport, &mut health), 5_000 + groups);
         let mut buffer = [0; 16];
         assert_eq!(receiver.recv(&mut buffer).unwrap(), 5);
     }

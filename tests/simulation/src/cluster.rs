@@ -2,17 +2,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
-    sync::Arc,
-    time::{Duration, Instant},
+    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use cluster_core::{
     Event, EventKind, MemberState, NodeName, Now, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
+use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::{Message, PortState};
 use cluster_sdk::LocalNode;
+use strategy_gossip::protocol::{Recipients, Transmit};
 
 use crate::{
     clock::Clock,
@@ -48,6 +49,10 @@ pub struct Cluster {
     pub delay_max: Duration,
     /// Nodes that were reported as down or removed.
     pub losses: Vec<Loss>,
+    /// Datagrams of gossip with their senders, while a test records them.
+    pub recorded: Option<Vec<(Ipv4Addr, Vec<u8>)>>,
+    /// Number of datagrams of gossip to addresses that are not configured.
+    pub unicasts: usize,
     options: Options,
     origin: Instant,
     now: Duration,
@@ -85,6 +90,8 @@ impl Cluster {
             without_store: BTreeSet::new(),
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
+            recorded: None,
+            unicasts: 0,
             options,
             origin: Instant::now(),
             now: Duration::ZERO,
@@ -123,7 +130,8 @@ impl Cluster {
     /// Starts a node, and its daemon with the state that the last one has saved.
     pub fn boot(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        let incarnation = cluster_sdk::datagram::timestamp(machine.clock.at(self.now).wall);
+        let since_1970 = machine.clock.at(self.now).wall.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let incarnation = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
         machine.application = Application { incarnation, ..Application::default() };
         self.start_daemon(host);
     }
@@ -241,7 +249,7 @@ impl Cluster {
         let now = machine.clock.at(self.now);
         let leave = machine.daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut()?.leave_message(now));
         if let Some(leave) = leave {
-            self.broadcast(host, &leave.into());
+            self.transmit(host, leave);
         }
     }
 
@@ -264,7 +272,7 @@ impl Cluster {
     /// Continues a machine that was asleep. Its monotonic clock stood still, and no datagram waits.
     pub fn resume_machine(&mut self, host: usize) {
         if let Some((paused_at, inputs)) = &mut self.hosts[host].frozen {
-            inputs.retain(|input| !matches!(input, Input::Datagram(_) | Input::Probe(_)));
+            inputs.retain(|input| !matches!(input, Input::Datagram(_) | Input::Probe(..)));
             let paused_at = *paused_at;
             self.hosts[host].clock.resume(paused_at, self.now);
         }
@@ -336,7 +344,7 @@ impl Cluster {
 
     /// Sends a packet of the failure detector. A machine with power answers even if its daemon has ended.
     fn send_probe(&mut self, host: usize, probe: Probe) {
-        let (Probe::Datagram(to, _) | Probe::Connect(to, _)) = probe;
+        let (Probe::Datagram(Endpoint { address: to, .. }, _) | Probe::Connect(to, _)) = probe;
         let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
         let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
         if to.port() != DETECTOR_PORT || !self.hosts[other].has_power || self.random.f64() < self.loss {
@@ -344,10 +352,11 @@ impl Cluster {
         }
         let (from, delay) = (self.hosts[host].address, self.delay());
         match probe {
-            Probe::Datagram(_, content) => {
-                self.plan(delay, other, Input::Probe(Datagram { from, content: content.into() }));
+            Probe::Datagram(Endpoint { transport: Transport::Tcp, .. }, _) | Probe::Connect(..)
+                if self.blocked.contains(&(other, host)) => {}
+            Probe::Datagram(Endpoint { transport, .. }, content) => {
+                self.plan(delay, other, Input::Probe(transport, Datagram { from, content: content.into() }));
             }
-            Probe::Connect(..) if self.blocked.contains(&(other, host)) => {}
             Probe::Connect(_, id) => {
                 let port = if self.runs(other) { PortState::Open } else { PortState::Closed };
                 self.plan(delay * 2, host, Input::Port(id, port));
@@ -355,22 +364,26 @@ impl Cluster {
         }
     }
 
-    /// Sends a datagram of a host to all hosts that the network reaches. It returns to the sender too. If
-    /// there are seeds, the network has no multicast, and the first host is the seed.
-    fn broadcast(&mut self, host: usize, content: &Arc<[u8]>) {
-        self.hosts[host].sent += 1;
-        let datagram = Datagram { from: self.hosts[host].address, content: Arc::clone(content) };
-        let machine = &mut self.hosts[host];
-        let now = machine.clock.at(self.now).instant;
-        let gossip = machine.daemon.as_mut().and_then(|daemon| daemon.gossip.as_mut());
-        let learned = gossip.map(|gossip| gossip.destinations(now)).unwrap_or_default();
+    /// Sends a datagram of gossip. Multicast returns to the sender too. If there are seeds, the network has no
+    /// multicast, and the first host is the seed.
+    fn transmit(&mut self, host: usize, transmit: Transmit) {
+        let datagram = Datagram { from: self.hosts[host].address, content: transmit.datagram.into() };
+        self.recorded
+            .iter_mut()
+            .for_each(|recorded| recorded.push((datagram.from, datagram.content.to_vec())));
+        let (is_configured, addresses) = match transmit.to {
+            Recipients::Configured(learned) => (true, learned),
+            // A reply goes to two ports.
+            Recipients::Daemon(to) => (false, vec![to.source; 2]),
+        };
+        self.hosts[host].sent += u64::from(is_configured);
+        self.unicasts += addresses.len();
         for other in 0..self.hosts.len() {
-            let is_destination = self.options.config.unicast.is_empty()
-                || other == 0
-                || learned.iter().any(|to| *to.ip() == self.hosts[other].address);
+            let is_destination = (is_configured && (self.options.config.unicast.is_empty() || other == 0))
+                || addresses.iter().any(|to| *to.ip() == self.hosts[other].address);
             if is_destination && !self.drops_gossip && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
-                if self.random.f64() < self.duplication {
+                if !is_configured || self.random.f64() < self.duplication {
                     self.deliver(other, &datagram);
                 }
             }
@@ -388,7 +401,7 @@ impl Cluster {
         self.delay_max.mul_f64(self.random.f64())
     }
 
-    /// Returns how many datagrams all hosts have sent.
+    /// Returns how many datagrams all hosts have sent to the configured addresses.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.hosts.iter().map(|host| host.sent).sum()
@@ -449,7 +462,8 @@ impl Cluster {
         let (now, true_time) = (machine.clock.at(self.now), self.now);
         let Some(daemon) = machine.daemon.as_mut().filter(|_| machine.start == start) else { return };
         if let Some((_, inputs)) = &mut machine.frozen {
-            if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(_)) {
+            if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(..))
+            {
                 inputs.push(input);
             }
             return;
@@ -458,14 +472,18 @@ impl Cluster {
             Input::Datagram(datagram) => {
                 machine.received += 1;
                 if let Some(gossip) = &mut daemon.gossip {
-                    gossip.handle_datagram(now, datagram.from, &datagram.content);
+                    let from = SocketAddrV4::new(datagram.from, self.options.config.port.get());
+                    gossip.handle_datagram(now, from, &datagram.content);
                 }
             }
-            Input::Probe(Datagram { from, content }) => {
+            Input::Probe(transport, Datagram { from, content }) => {
                 machine.received += 1;
                 if let Some((detector, sessions)) = &mut daemon.detector
-                    && let Ok(Some((from, message))) =
-                        sessions.receive((from, DETECTOR_PORT).into(), &content, now.instant)
+                    && let Ok(Some((from, message))) = sessions.receive(
+                        Endpoint { address: (from, DETECTOR_PORT).into(), transport },
+                        &content,
+                        now.instant,
+                    )
                     && let Some(message) = Message::decode(&message)
                 {
                     detector.handle_message(from, message, now.instant);
@@ -517,7 +535,7 @@ impl Cluster {
         let has_work = !effects.is_empty() || !events.is_empty();
         probes.into_iter().for_each(|probe| self.send_probe(host, probe));
         for datagram in datagrams {
-            self.broadcast(host, &datagram.into());
+            self.transmit(host, datagram);
         }
         for event in events {
             self.note(host, event);

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     iter,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
@@ -14,9 +14,10 @@ use cluster_core::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, TopologySpec,
     },
 };
-use cluster_detector::{Description, Detector, NodeId, Output, Sessions};
+use cluster_datagram::{Endpoint, Sessions};
+use cluster_detector::{Description, Detector, Location, NodeId, Output};
 use cluster_sdk::{LocalNode, RegistryProtocol};
-use strategy_gossip::protocol::Protocol;
+use strategy_gossip::protocol::{Protocol, Transmit};
 
 use crate::{
     options::Options,
@@ -49,7 +50,7 @@ pub(crate) struct Daemon {
 /// Packet of the failure detector.
 #[derive(Debug)]
 pub(crate) enum Probe {
-    Datagram(SocketAddr, Vec<u8>),
+    Datagram(Endpoint, Vec<u8>),
     Connect(SocketAddr, NodeId),
 }
 
@@ -205,7 +206,7 @@ impl Daemon {
     }
 
     /// Does what is due. Returns the datagrams to send, the work for the connector, and the events.
-    pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
+    pub(crate) fn follow(&mut self, now: Now) -> (Vec<Transmit>, Vec<Effect>, Vec<Event>) {
         if let Some(changes) = self.gossip.as_mut().and_then(|gossip| gossip.poll_changes(now.instant)) {
             self.report(GOSSIP, Report::Apply(changes), now);
         }
@@ -219,7 +220,7 @@ impl Daemon {
         if let Some((detector, _)) = &mut self.detector {
             for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
                 match &event.member {
-                    Some(member) => detector.set_member(name, &hosts(member), now.instant),
+                    Some(member) => detector.set_member(name, location(member), member.is_up(), now.instant),
                     None => detector.remove_member(name, now.instant),
                 }
             }
@@ -251,7 +252,7 @@ impl Daemon {
             probes.extend(iter::from_fn(|| sessions.poll_transmit()).map(|(to, it)| Probe::Datagram(to, it)));
             if now.instant >= self.retain_at {
                 self.retain_at = now.instant + RETAIN_INTERVAL;
-                sessions.retain(detector.addresses(), now.instant);
+                sessions.retain(detector.addresses().map(Endpoint::udp), now.instant);
             }
         }
         probes
@@ -275,7 +276,7 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Ses
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
     let mut detector = Detector::new(options, Description { node, outlives_daemon: true }, now.instant);
     for (name, member) in &saved.members {
-        detector.set_member(name, &hosts(member), now.instant);
+        detector.set_member(name, location(member), member.is_up(), now.instant);
         if member.is_up() && member.evidence.answered {
             detector.restore_member(name, member.incarnation);
         }
@@ -285,8 +286,11 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Ses
     (detector, sessions)
 }
 
-fn hosts(member: &Member) -> Vec<IpAddr> {
-    member.addresses.iter().filter_map(|address| address.parse().ok()).collect()
+fn location(member: &Member) -> Location {
+    Location {
+        hosts: member.addresses.iter().filter_map(|address| address.parse().ok()).collect(),
+        advertised: None,
+    }
 }
 
 fn node(local: &LocalNode) -> Option<Node> {

@@ -8,10 +8,13 @@ use std::{
 };
 
 use cluster_core::{Liveness, Node, NodeName};
-use cluster_detector::{Description, Detector, Message, NodeId, Options, Output, PortState};
+use cluster_datagram::{Endpoint, Transport};
+use cluster_detector::{Description, Detector, Location, Message, NodeId, Options, Output, PortState};
 
 const PORT: u16 = 7950;
 const FIRST_ADDRESS: u32 = 0x0a00_0000;
+/// Number of the first machine that does not exist.
+const ABSENT: usize = 100_000;
 
 /// State of a machine and its daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +51,8 @@ pub struct Detectors {
     pub delay: (Duration, Duration),
     /// Senders and receivers between which all packets are lost.
     pub blocked: BTreeSet<(usize, usize)>,
+    /// Senders and receivers between which only TCP passes.
+    pub without_udp: BTreeSet<(usize, usize)>,
     /// Reports since the cluster has formed.
     pub findings: Vec<Finding>,
     /// Number of datagrams that were sent.
@@ -75,7 +80,7 @@ struct Simulated {
 
 #[derive(Debug)]
 enum Input {
-    Message(usize, Message),
+    Message(Endpoint, Message),
     Port(NodeId, PortState),
     Timeout,
 }
@@ -97,6 +102,7 @@ impl Detectors {
             loss: 0.0,
             delay: (Duration::from_micros(100), Duration::from_micros(400)),
             blocked: BTreeSet::new(),
+            without_udp: BTreeSet::new(),
             findings: Vec::new(),
             sent: 0,
             timeout,
@@ -145,8 +151,32 @@ impl Detectors {
 
     fn introduce(&mut self, node: usize, member: usize) {
         let name = self.nodes[member].name.clone();
-        self.nodes[node].detector.set_member(&name, &[address(member).ip()], self.origin + self.now);
+        self.nodes[node].detector.set_member(
+            &name,
+            Location::at(address(member).ip()),
+            true,
+            self.origin + self.now,
+        );
         self.follow(node);
+    }
+
+    /// Gives each running node members at whose addresses no machine exists.
+    pub fn list_absent(&mut self, count: usize) {
+        for (node, absent) in
+            (0..self.nodes.len()).flat_map(|node| (0..count).map(move |it| (node, ABSENT + it)))
+        {
+            let name =
+                NodeName::try_new(&format!("absent@{absent}")).unwrap_or_else(|error| panic!("{error}"));
+            let location = Location::at(address(absent).ip());
+            self.nodes[node].detector.set_member(&name, location, false, self.origin + self.now);
+            self.follow(node);
+        }
+    }
+
+    /// Returns the nodes that answer a detector only by TCP.
+    #[must_use]
+    pub fn only_tcp(&self, observer: usize) -> Vec<usize> {
+        self.nodes[observer].detector.without_udp().filter_map(|name| name.host().parse().ok()).collect()
     }
 
     /// Changes the state of a machine. A daemon that had ended starts again, and knows all nodes.
@@ -230,7 +260,7 @@ impl Detectors {
             }
             match (node.machine, input) {
                 (Machine::Running, Input::Message(from, message)) => {
-                    node.detector.handle_message(address(from), message, now);
+                    node.detector.handle_message(from, message, now);
                 }
                 (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
                 (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
@@ -250,11 +280,16 @@ impl Detectors {
                 Output::Send(destinations, message) => {
                     for to in destinations {
                         self.sent += 1;
-                        if let Some(delay) = self.transmit(node, number(to)).filter(|_| to.port() == PORT) {
-                            self.plan(delay, number(to), Input::Message(node, message.clone()));
+                        let (other, from) = (number(to.address), Endpoint { address: address(node), ..to });
+                        let is_dropped = to.address.port() != PORT
+                            || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
+                            || (to.transport == Transport::Tcp && self.blocked.contains(&(other, node)));
+                        if let Some(delay) = self.transmit(node, other).filter(|_| !is_dropped) {
+                            self.plan(delay, other, Input::Message(from, message.clone()));
                         }
                     }
                 }
+                Output::Connect(_, to) if number(to) >= self.nodes.len() => {}
                 Output::Connect(id, to) => {
                     let port = match self.nodes[number(to)].machine {
                         Machine::Running | Machine::Frozen => PortState::Open,
@@ -289,7 +324,8 @@ impl Detectors {
 
     /// Returns the delay of a packet, or `None` if it is lost.
     fn transmit(&mut self, from: usize, to: usize) -> Option<Duration> {
-        let is_lost = self.blocked.contains(&(from, to)) || self.random.f64() < self.loss;
+        let is_lost =
+            to >= self.nodes.len() || self.blocked.contains(&(from, to)) || self.random.f64() < self.loss;
         (!is_lost).then(|| self.delay.0 + self.delay.1.mul_f64(self.random.f64()))
     }
 

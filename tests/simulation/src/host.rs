@@ -3,6 +3,7 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use cluster_core::{Node, NodeName, Snapshot, membership::OperationId};
+use cluster_datagram::Transport;
 use cluster_detector::{NodeId, PortState};
 
 use crate::{clock::Clock, daemon::Daemon};
@@ -46,7 +47,7 @@ pub(crate) struct Datagram {
 pub(crate) enum Input {
     Datagram(Datagram),
     /// A datagram of the failure detector, and the result of one of its connections.
-    Probe(Datagram),
+    Probe(Transport, Datagram),
     Port(NodeId, PortState),
     Timeout,
     Connected {

@@ -250,6 +250,80 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
 }
 
 #[test]
+fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
+    type IsBlocked = fn(usize, usize) -> bool;
+    let faults: [IsBlocked; 4] =
+        [|_, _| true, |from, to| from == 0 || to == 0, |from, _| from == 0, |_, to| to == 0];
+    for (is_blocked, size) in faults.into_iter().flat_map(|fault| [2, 3, 12].map(|size| (fault, size))) {
+        let mut cluster = Detectors::new(1, size);
+        let pairs = (0..size).flat_map(|from| (0..size).map(move |to| (from, to)));
+        cluster.without_udp.extend(pairs.filter(|(from, to)| is_blocked(*from, *to)));
+        cluster.run_for(ms(60_000));
+        assert_eq!(conclusions(&cluster), []);
+        assert!((0..size).any(|node| !cluster.only_tcp(node).is_empty()));
+
+        cluster.set(1, Machine::Off);
+        cluster.run_until(GRACE_MAX * 2, Detectors::agrees);
+        cluster.set(1, Machine::Running);
+        cluster.run_until(GRACE_MAX, Detectors::agrees);
+        cluster.cut_off(0..size / 2);
+        cluster.run_for(ms(30_000));
+        cluster.blocked.clear();
+        cluster.run_until(ms(30_000), Detectors::agrees);
+
+        cluster.without_udp.clear();
+        cluster.run_for(ms(20_000));
+        cluster.sent = 0;
+        cluster.run_for(ms(10_000));
+        assert!((0..size).all(|node| cluster.only_tcp(node).is_empty()));
+        assert_eq!(cluster.sent, 20 * size as u64, "only heartbeats");
+    }
+}
+
+#[test]
+fn pauses_of_three_seconds_at_30_percent_loss_cause_no_conclusion() {
+    let mut cluster = Detectors::new(1, 10);
+    cluster.loss = 0.3;
+    for node in (0..10).cycle().take(200) {
+        cluster.set(node, Machine::Frozen);
+        cluster.run_for(ms(3_000));
+        cluster.set(node, Machine::Running);
+        cluster.run_for(ms(2_300));
+    }
+    assert_eq!(conclusions(&cluster), []);
+}
+
+#[test]
+fn five_hundred_listed_nodes_never_answer() {
+    check_absent_members(500);
+}
+
+#[test]
+#[ignore = "make sim"]
+fn five_thousand_listed_nodes_never_answer() {
+    check_absent_members(5_000);
+}
+
+/// While their first probes run, a death and a return are reported as soon as usual.
+fn check_absent_members(count: usize) {
+    let mut cluster = Detectors::new(1, 5);
+    cluster.list_absent(count);
+    cluster.run_for(ms(1_000));
+    assert!(cluster.sent < 5 * 5_000, "{} datagrams in a second", cluster.sent);
+    cluster.set(0, Machine::Off);
+    cluster.run_until(DETECTION_MAX, Detectors::agrees);
+    cluster.set(0, Machine::Running);
+    cluster.run_until(ms(100), Detectors::agrees);
+    cluster.run_for(ms(120_000));
+    assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+    let unanswered = cluster.findings.iter().filter(|finding| finding.liveness == Liveness::Unanswered);
+    assert_eq!(unanswered.filter(|finding| finding.observer != 0).count(), 4 * count);
+    cluster.sent = 0;
+    cluster.run_for(ms(10_000));
+    assert!(cluster.sent <= 5 * 50, "{} datagrams in 10 s", cluster.sent);
+}
+
+#[test]
 #[ignore = "make sim"]
 fn half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
     let mut cluster = Detectors::new(1, 1_000);

@@ -5,12 +5,9 @@
 use std::{net::Ipv4Addr, time::Duration};
 
 use cluster_core::{EventKind, MemberState};
-use cluster_sdk::{ConfigDuration, LocalNode};
+use cluster_sdk::ConfigDuration;
 use simulation::{Cluster, Options};
-use strategy_gossip::{
-    Config,
-    protocol::{Protection, Protocol},
-};
+use strategy_gossip::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -29,19 +26,6 @@ fn nodes_that_start_together_agree_within_a_second() {
         let mut cluster = Cluster::new(1, 20, Options { connects, ..authenticated("s") });
         cluster.run_until(seconds(1), Cluster::agrees);
     }
-}
-
-/// Its datagrams appear to be recorded ones from before the start of the other nodes.
-#[test]
-fn a_node_whose_clock_is_ten_seconds_behind_is_found_in_time() {
-    let mut cluster = Cluster::new(1, 3, authenticated("s"));
-    cluster.crash(2);
-    cluster.set_clock(2, -10);
-    cluster.start(2);
-    cluster.run_until(seconds(15), Cluster::agrees);
-    cluster.crash(0);
-    cluster.start(0);
-    cluster.run_until(seconds(15), Cluster::agrees);
 }
 
 #[test]
@@ -188,7 +172,6 @@ fn a_node_returns_after_its_clock_was_corrected() {
     }
 }
 
-/// Timestamps must increase, but those of the wrong clock must not keep the node out for a day.
 #[test]
 fn the_clock_of_a_running_node_is_corrected() {
     for (error, hosts) in [(86_400, 2..3), (i64::MIN, 2..3), (86_400, 0..3)] {
@@ -198,10 +181,11 @@ fn the_clock_of_a_running_node_is_corrected() {
             cluster.set_clock(host, error);
             cluster.start(host);
         }
-        cluster.run_for(TIMEOUT * 2);
-        hosts.for_each(|host| cluster.set_clock(host, 0));
         cluster.run_until(seconds(15), Cluster::agrees);
+        cluster.losses.clear();
+        hosts.for_each(|host| cluster.set_clock(host, 0));
         cluster.run_for(TIMEOUT * 2);
+        assert_eq!(cluster.losses, []);
         assert!(cluster.agrees(), "{}", cluster.describe());
     }
 }
@@ -221,12 +205,14 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 
 #[test]
 fn a_node_starts_with_its_clock_in_1970() {
-    let mut cluster = Cluster::new(1, 3, Options::default());
-    cluster.run_until(seconds(1), Cluster::agrees);
-    cluster.crash(2);
-    cluster.set_clock(2, i64::MIN);
-    cluster.start(2);
-    cluster.run_until(seconds(15), Cluster::agrees);
+    for options in [Options::default(), authenticated("s")] {
+        let mut cluster = Cluster::new(1, 3, options);
+        cluster.run_until(seconds(1), Cluster::agrees);
+        cluster.crash(2);
+        cluster.set_clock(2, i64::MIN);
+        cluster.start(2);
+        cluster.run_until(seconds(15), Cluster::agrees);
+    }
 }
 
 /// The node had left after the snapshot, and continues in the same incarnation.
@@ -351,7 +337,7 @@ fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
         (cluster.sent() - before) / 2
     };
     cluster.run_for(seconds(30));
-    assert!((80..160).contains(&heartbeats_per_minute(&mut cluster)), "two per second");
+    assert!((20..40).contains(&heartbeats_per_minute(&mut cluster)), "one in two seconds");
     // A node with libcluster does not answer, so it is down after the usual time-out.
     for _ in 0..5 {
         invent(&mut cluster, Ipv4Addr::new(10, 9, 9, 9), "libcluster@h");
@@ -375,8 +361,12 @@ fn a_partition_heals_within_a_second_with_the_failure_detector() {
 }
 
 #[test]
-fn the_failure_detector_works_with_clocks_that_differ_by_days() {
-    let options = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
+fn clocks_differ_by_days() {
+    let list = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
+    [list, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().for_each(set_clocks);
+}
+
+fn set_clocks(options: Options) {
     let mut cluster = Cluster::new(1, 5, options);
     cluster.source = simulation::Source::Fixed;
     cluster.run_until(seconds(10), Cluster::agrees);
@@ -386,52 +376,69 @@ fn the_failure_detector_works_with_clocks_that_differ_by_days() {
         cluster.restart_daemon(host);
         cluster.run_for(seconds(100));
     }
+    let new = cluster.add("new@h");
+    cluster.set_clock(new, i64::MIN);
+    cluster.start(new);
+    cluster.run_until(seconds(10), Cluster::agrees);
     assert_eq!(cluster.losses, []);
     cluster.cut_power(0);
     cluster.run_until(seconds(2), Cluster::agrees);
 }
 
-/// An attacker records authenticated datagrams, and sends them again later, changed and in another order.
+/// Departed addresses receive at most eight datagrams of each heartbeat.
 #[test]
-fn recorded_datagrams_change_nothing() {
-    let count: u32 =
-        std::env::var("PROPTEST_CASES").map_or(10_000, |cases| cases.parse::<u32>().unwrap() * 200);
-    let options = authenticated("s");
-    let mut cluster = Cluster::new(1, 3, options.clone());
+fn a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
+    let mut cluster = Cluster::new(1, 10, seeded(false));
     cluster.run_until(seconds(1), Cluster::agrees);
-
-    // A fourth node, whose datagrams are recorded: it is known, restarts, and leaves.
-    let start = cluster.wall();
-    let mut recorded = Vec::new();
-    for incarnation in [5, 6] {
-        let mut protocol = Protocol::new(&options.config, incarnation, start);
-        let name = Some("victim@h".parse().unwrap());
-        let local = LocalNode { cluster: "shop".to_owned(), name, incarnation, ..LocalNode::default() };
-        protocol.set_local(local, start.instant);
-        protocol.set_protection(Protection::authenticated_gossip(&options.secrets), start.instant);
-        recorded.extend(protocol.poll_transmit(cluster.wall()));
-        cluster.run_for(Duration::from_millis(50));
-        recorded.extend(protocol.leave_message(cluster.wall()));
-        cluster.run_for(Duration::from_millis(50));
+    let mut unicasts = Vec::new();
+    for old in 1..=200 {
+        let before = cluster.unicasts;
+        cluster.stop(old);
+        let new = cluster.add(&format!("new{old}@h"));
+        cluster.start(new);
+        cluster.run_for(Duration::from_millis(400));
+        assert!(cluster.agrees(), "{old}: {}", cluster.describe());
+        unicasts.push(cluster.unicasts - before);
     }
-    let victim = Ipv4Addr::new(10, 9, 9, 9);
-    recorded.iter().for_each(|datagram| cluster.send(victim, datagram));
-    cluster.run_for(Duration::from_millis(100));
-    assert_eq!(cluster.members(0).members.len(), 3, "the node has left");
-    let (revision, losses) = (cluster.members(0).revision, cluster.losses.len());
+    let [first, last] = [&unicasts[..20], &unicasts[180..]].map(|joins| joins.iter().sum::<usize>());
+    assert!(last < 2 * first, "{first} datagrams at first, then {last}");
+}
 
-    for number in 0..count {
-        let at = cluster.random.usize(..recorded.len());
-        let mut datagram = recorded[at].clone();
-        if number % 2 == 0 {
-            let (byte, bit) = (cluster.random.usize(..datagram.len()), cluster.random.u8(..8));
-            datagram[byte] ^= 1 << bit;
-        }
-        cluster.send(victim, &datagram);
-        if number % 100 == 0 {
-            cluster.run_for(Duration::from_millis(500));
-        }
+/// An attacker records all datagrams, and sends them again later, also changed and in another order.
+#[test]
+fn recorded_datagrams_change_nothing_also_after_a_restart_of_either_daemon() {
+    let count: u32 =
+        std::env::var("PROPTEST_CASES").map_or(1_000, |cases| cases.parse::<u32>().unwrap() * 20);
+    let mut cluster = Cluster::new(1, 4, authenticated("s"));
+    cluster.recorded = Some(Vec::new());
+    // One node drains, one restarts, and one leaves.
+    let steps: [fn(&mut Cluster); 6] = [
+        |_| {},
+        |cluster| cluster.set_draining(1, true),
+        |cluster| cluster.set_draining(1, false),
+        |cluster| cluster.stop(2),
+        |cluster| cluster.start(2),
+        |cluster| cluster.stop(3),
+    ];
+    for step in steps {
+        step(&mut cluster);
+        cluster.run_for(seconds(2));
     }
-    cluster.run_for(seconds(1));
-    assert_eq!((cluster.members(0).revision, cluster.losses.len()), (revision, losses));
+    let recorded = cluster.recorded.take().unwrap();
+    for restarted in [&[][..], &[0], &[1, 2], &[0, 1, 2]] {
+        restarted.iter().for_each(|host| cluster.restart_daemon(*host));
+        let states = |cluster: &Cluster| [0, 1, 2].map(|host| cluster.members(host).members);
+        let (before, losses) = (states(&cluster), cluster.losses.len());
+        for number in 0..count {
+            let (from, mut datagram) = recorded[cluster.random.usize(..recorded.len())].clone();
+            if number % 4 == 0 {
+                let (byte, bit) = (cluster.random.usize(..datagram.len()), cluster.random.u8(..8));
+                datagram[byte] ^= 1 << bit;
+            }
+            cluster.send(from, &datagram);
+            cluster.run_for(Duration::from_millis(20));
+            assert_eq!((states(&cluster), cluster.losses.len()), (before.clone(), losses));
+        }
+        assert!(cluster.agrees(), "{}", cluster.describe());
+    }
 }

@@ -250,6 +250,8 @@ function summaryOf(notUp) {
 		const missing = withMissing.reduce((sum, topology) => sum + missingOf(topology).length, 0);
 		problems.push(`${count(missing, 'member')} no longer reported by ${few(withMissing.map(({ name }) => name), 2)}`);
 	}
+	const unwatched = [...new Set(topologies.flatMap((topology) => topology.unwatched ?? []))];
+	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
 	if (problems.length) {
 		const text = problems.join(' · ');
 		const status = notUp.length * 2 >= members.size && notUp.length ? 'broken' : 'degraded';
@@ -802,7 +804,24 @@ const pairs = (list) => make('dl.pairs', 0, ...list.filter(([, value]) => value 
 /** Why a missing node is still a member, and until when. */
 const missingText = ({ reason, removed_at: at }) => at ? [`${reason}; it is removed `, ticking(at, 'in'), ' unless it is reported again.'] : [`${reason}.`];
 
-function explanation({ member, reported_by: reports, connections }) {
+/** Meaning of each result of the failure detector. */
+const LIVENESS = {
+	alive: 'Its daemon answers.',
+	unanswered: 'Its daemon has not answered. "cluster-host doctor" finds the cause.',
+	unreachable: 'Its machine does not answer.',
+	stopped: 'Its machine runs, and its daemon has ended.',
+	frozen: 'Its daemon exists, and does not answer.',
+};
+
+function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, damped_until: dampedUntil }) {
+	if (!result) return [];
+	return [make('h3', 0, 'Failure detector'), make('div.fact-box', 0, make('h4', 0, result), pairs([
+		['meaning', LIVENESS[result]], ['address', address],
+		['warning', isOnlyTcp ? 'It answers only by TCP. Allow the port for UDP.' : ''],
+		['up again', dampedUntil && ticking(dampedUntil, 'in')]]))];
+}
+
+function explanation({ member, reported_by: reports, connections, ...detector }) {
 	const parts = [];
 	if (member) {
 		parts.push(make('p.lead', 0, make('i.mark', { 'data-state': member.state }), make('b', 0, member.state), ' ', ticking(member.since, 'for'), member.self ? ' · this node' : ''));
@@ -811,7 +830,7 @@ function explanation({ member, reported_by: reports, connections }) {
 	} else {
 		parts.push(make('p', 0, 'This node is not a member.'));
 	}
-	parts.push(make('h3', 0, 'Reported by'));
+	parts.push(...failureDetector(detector), make('h3', 0, 'Reported by'));
 	if (!reports.length) parts.push(make('p.note', 0, member?.self ? 'This is the local node.' : 'No topology reports this node.'));
 	for (const report of reports.slice(0, LIST_MAX)) {
 		parts.push(make('div.fact-box', 0, make('h4', 0, report.topology), pairs([

@@ -117,6 +117,7 @@ pub(crate) fn topology() -> Topology {
         },
         members: 2,
         counters: [("datagrams_bad".to_owned(), 4)].into(),
+        unwatched: Vec::new(),
         restarts: 1,
         last_report: Some(at(6_000)),
         last_success: Some(at(6_001)),
@@ -185,6 +186,8 @@ pub(crate) fn explanation(name: &str) -> Explanation {
             retained_reason: Some("it would cost others".into()),
         }],
         failure_detector: None,
+        failure_detector_address: None,
+        answers_only_by_tcp: false,
         damped_until: None,
     }
 }

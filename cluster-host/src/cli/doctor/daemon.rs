@@ -4,18 +4,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_client::{Client, Error as ClientError, Members, Reload, Topology};
 use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Health, Liveness, Member, MemberState, NodeName, Reason,
+    ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
     TopologyName,
 };
 use cluster_sdk::Check;
 
-use super::report::{Phase, Report, Subject};
-use crate::config::LoadedConfig;
+use super::{
+    failure_detector,
+    report::{Phase, Report, Subject},
+};
+use crate::config::{FailureDetectorConfig, LoadedConfig};
 
 /// Limit of the members whose details are requested.
 const EXPLAINED_MAX: usize = 256;
-/// Limit of the names in one line.
-const NAMES_SHOWN_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) enum Daemon {
@@ -121,7 +122,12 @@ impl Daemon {
 
 impl Daemon {
     /// Adds the checks of the daemon, and the health that it reports for these topologies.
-    pub(super) fn check(&self, loaded: &LoadedConfig, topologies: &[TopologyName], report: &mut Report) {
+    pub(super) async fn check(
+        &self,
+        loaded: &LoadedConfig,
+        topologies: &[TopologyName],
+        report: &mut Report,
+    ) {
         let subject = Subject::default();
         let mut add = |check| report.add(Phase::Daemon, &subject, check);
         match self {
@@ -143,8 +149,12 @@ impl Daemon {
             Self::Running(state) => {
                 add(state.check_config(loaded));
                 add(state.check_local_node());
-                if loaded.config.failure_detector.is_some() {
-                    state.check_failure_detector().into_iter().for_each(add);
+                if let Some(config) = &loaded.config.failure_detector {
+                    state
+                        .check_failure_detector(config, &loaded.config.cluster)
+                        .await
+                        .into_iter()
+                        .for_each(add);
                 }
                 for name in topologies {
                     if let Some(topology) = state.topologies.get(name) {
@@ -222,30 +232,9 @@ impl DaemonState {
         Check::pass("daemon", format!("it responds at {address} and runs the current configuration"))
     }
 
-    /// Returns one check for each result of the failure detector, with the members that have it, and one if the
-    /// daemon is isolated.
-    fn check_failure_detector(&self) -> Vec<Check> {
-        const NAME: &str = "failure detector";
-        let mut groups: BTreeMap<&str, (Liveness, Vec<&str>)> = BTreeMap::new();
-        for (name, explanation) in &self.explanations {
-            if let Some(liveness) = explanation.failure_detector {
-                groups.entry(liveness.as_str()).or_insert((liveness, Vec::new())).1.push(name.as_str());
-            }
-        }
-        let check = |(liveness, names): (Liveness, Vec<&str>)| {
-            let Some(reason) = liveness.reason() else {
-                return Check::pass(
-                    NAME,
-                    format!("{} of {} members answer", names.len(), self.explanations.len()),
-                );
-            };
-            let more = names.len().checked_sub(NAMES_SHOWN_MAX).filter(|more| *more > 0);
-            let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
-            let shown: Vec<_> = names.into_iter().take(NAMES_SHOWN_MAX).collect();
-            let details = format!("{}{more}: {reason}", shown.join(", "));
-            let fix = reason.help().unwrap_or("start the machine and its daemon, or repair the network");
-            if liveness.is_dead() { Check::fail(NAME, details, fix) } else { Check::warn(NAME, details, fix) }
-        };
+    async fn check_failure_detector(&self, config: &FailureDetectorConfig, cluster: &str) -> Vec<Check> {
+        let Some(local) = &self.members.local_node else { return Vec::new() };
+        let checks = failure_detector::check((config, cluster), local, &self.explanations).await;
         let isolated = self.members.isolated.then(|| {
             Check::warn(
                 "isolated",
@@ -253,7 +242,7 @@ impl DaemonState {
                 "check the network of this machine, unless it is the last survivor",
             )
         });
-        isolated.into_iter().chain(groups.into_values().map(check)).collect()
+        isolated.into_iter().chain(checks).collect()
     }
 
     /// Checks that the local node is up.

@@ -74,7 +74,7 @@ pub(super) async fn examine(
         report.extend(result.report);
     }
     machine::check(&loaded, &hosts, &mut report).await;
-    daemon.check(&loaded, &topologies, &mut report);
+    daemon.check(&loaded, &topologies, &mut report).await;
     if !report.has("clocks") {
         let reason = "no strategy or connector knows the time of another machine; compare 'date -u' on both";
         report.add(Phase::Clocks, &Subject::default(), Check::skipped("clocks", reason));

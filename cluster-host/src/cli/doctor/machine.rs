@@ -12,7 +12,7 @@ use super::{
     report::{Phase, Report, Subject},
     resolve::resolve,
 };
-use crate::config::LoadedConfig;
+use crate::config::{ConnectConfig, LoadedConfig};
 
 /// Limit of the interfaces in one line.
 const INTERFACES_SHOWN_MAX: usize = 16;
@@ -51,13 +51,19 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
         Ok(addresses) => addresses,
         Err(error) => {
             let details = format!("{host}, the host in {name}, has no address on this machine: {error}");
-            return Check::fail(
-                "name",
-                details,
-                format!("{}, or add the host to DNS or /etc/hosts", rename()),
-            );
+            let fix = format!("{}, or add the host to DNS or /etc/hosts", rename());
+            // The failure detector can use the source of heartbeats, and a connector cannot.
+            let connects = loaded.config.topologies.values().any(|it| it.connect != ConnectConfig::None);
+            return if connects {
+                Check::fail("name", details, fix)
+            } else {
+                Check::warn("name", details, fix)
+            };
         }
     };
+    if let Some(advertised) = loaded.config.advertised().filter(|it| addresses.contains(&it.ip())) {
+        return Check::pass("name", format!("{name} has the advertised address {}", advertised.ip()));
+    }
     let Some(address) = addresses.iter().find(|address| is_own(**address)) else {
         let list =
             |addresses: &[IpAddr]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -66,7 +72,12 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
             list(&addresses),
             list(own_addresses)
         );
-        return Check::fail("name", details, rename());
+        let nat = loaded
+            .config
+            .failure_detector
+            .as_ref()
+            .map(|_| "; behind NAT, set `advertise` in [failure_detector]");
+        return Check::fail("name", details, rename() + nat.unwrap_or_default());
     };
     let is_remote = |host: &&String| host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback());
     if address.is_loopback()

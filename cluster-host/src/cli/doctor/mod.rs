@@ -4,6 +4,7 @@ mod configuration;
 mod daemon;
 mod discovery;
 mod examine;
+mod failure_detector;
 mod machine;
 mod member;
 mod report;

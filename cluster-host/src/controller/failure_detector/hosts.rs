@@ -1,4 +1,4 @@
-//! IP addresses of the machines of the members.
+//! Locations of the members: the IP addresses of their machines, and the addresses that they advertise.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -6,7 +6,10 @@ use std::{
 };
 
 use cluster_core::{Member, NodeName};
+use cluster_detector::Location;
 use tokio::{net::lookup_host, task::JoinSet};
+
+use crate::config::ADVERTISE_ATTRIBUTE;
 
 /// Maximum number of addresses of one member.
 const ADDRESSES_MAX: usize = 4;
@@ -18,45 +21,62 @@ pub(super) struct Hosts {
     members: BTreeMap<NodeName, Entry>,
     /// Members whose host names wait for a lookup.
     waiting: VecDeque<NodeName>,
-    lookups: JoinSet<(NodeName, Entry)>,
+    /// Lookups, with their host names and results.
+    lookups: JoinSet<(NodeName, Vec<String>, Vec<IpAddr>)>,
 }
 
 #[derive(Debug, Default)]
 struct Entry {
     /// Host names and IP addresses, without ports.
     hosts: Vec<String>,
-    resolved: Vec<IpAddr>,
+    location: Location,
+    /// Whether the member is up, so that it probably answers.
+    is_expected: bool,
+    /// Whether the location is complete enough for the first probe, which decides about a saved member.
+    is_known: bool,
     is_waiting: bool,
 }
 
 impl Hosts {
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&NodeName, &[IpAddr])> {
-        self.members.iter().map(|(name, entry)| (name, entry.resolved.as_slice()))
+    pub(super) fn names(&self) -> impl Iterator<Item = &NodeName> {
+        self.members.keys()
+    }
+
+    /// Returns the location of a member, and whether it is expected to answer. Returns `None` if it has no address,
+    /// and its first lookup has not ended.
+    pub(super) fn get(&self, name: &NodeName) -> Option<(Location, bool)> {
+        let entry = self.members.get(name).filter(|entry| entry.is_known)?;
+        Some((entry.location.clone(), entry.is_expected))
     }
 
     pub(super) fn contains(&self, name: &NodeName) -> bool {
         self.members.contains_key(name)
     }
 
-    /// Adds or updates a member. Returns its addresses so far, if its hosts have changed and it has any. The
-    /// first probe decides about a saved member, so it must not begin before the lookup has ended.
-    pub(super) fn set(&mut self, member: &Member) -> Option<Vec<IpAddr>> {
+    /// Adds or updates a member. `source` is the address from which its heartbeats arrive.
+    pub(super) fn set(&mut self, member: &Member, source: Option<IpAddr>) {
+        let source = source.map(|source| source.to_string());
         let mut hosts = Vec::new();
         let candidates = member.addresses.iter().map(String::as_str).take(ADDRESSES_MAX - 1);
-        for host in candidates.chain([member.name.host()]).map(without_port) {
+        for host in
+            source.as_deref().into_iter().chain(candidates).chain([member.name.host()]).map(without_port)
+        {
             if !hosts.contains(&host) {
                 hosts.push(host);
             }
         }
         let entry = self.members.entry(member.name.clone()).or_default();
-        if entry.hosts == hosts {
-            return None;
+        entry.is_expected = member.is_up();
+        entry.location.advertised = member.attributes.get(ADVERTISE_ATTRIBUTE).and_then(|it| it.parse().ok());
+        let has_changed = entry.hosts != hosts;
+        if has_changed {
+            entry.location.hosts = hosts.iter().filter_map(|host| host.parse().ok()).collect();
+            (entry.hosts, entry.is_known) = (hosts, false);
         }
-        entry.resolved = hosts.iter().filter_map(|host| host.parse().ok()).collect();
-        entry.hosts = hosts;
-        let resolved = entry.resolved.clone();
-        self.resolve(&member.name);
-        (!resolved.is_empty()).then_some(resolved)
+        entry.is_known |= entry.location != Location::default();
+        if has_changed {
+            self.resolve(&member.name);
+        }
     }
 
     pub(super) fn remove(&mut self, name: &NodeName) {
@@ -74,8 +94,8 @@ impl Hosts {
         }
     }
 
-    /// Waits for the next lookup. If that finds nothing, the earlier addresses stay. It is cancel safe.
-    pub(super) async fn next(&mut self) -> (NodeName, Vec<IpAddr>) {
+    /// Waits for the next lookup, and returns its member. If that finds nothing, the earlier addresses stay. It is cancel safe.
+    pub(super) async fn next(&mut self) -> NodeName {
         loop {
             while self.lookups.len() < LOOKUPS_MAX
                 && let Some(name) = self.waiting.pop_front()
@@ -85,20 +105,21 @@ impl Hosts {
                 self.lookups.spawn(look_up(name, entry.hosts.clone()));
             }
             let Some(joined) = self.lookups.join_next().await else { return std::future::pending().await };
-            if let Ok((name, found)) = joined
+            if let Ok((name, hosts, resolved)) = joined
                 && let Some(entry) = self.members.get_mut(&name)
-                && entry.hosts == found.hosts
+                && entry.hosts == hosts
             {
-                if !found.resolved.is_empty() {
-                    entry.resolved = found.resolved;
+                if !resolved.is_empty() {
+                    entry.location.hosts = resolved;
                 }
-                return (name, entry.resolved.clone());
+                entry.is_known = true;
+                return name;
             }
         }
     }
 }
 
-async fn look_up(name: NodeName, hosts: Vec<String>) -> (NodeName, Entry) {
+async fn look_up(name: NodeName, hosts: Vec<String>) -> (NodeName, Vec<String>, Vec<IpAddr>) {
     let mut resolved = Vec::new();
     for host in &hosts {
         // A name that cannot be resolved leaves the member unanswered, which `explain` shows.
@@ -110,7 +131,7 @@ async fn look_up(name: NodeName, hosts: Vec<String>) -> (NodeName, Entry) {
         resolved.extend(found);
     }
     resolved.truncate(ADDRESSES_MAX);
-    (name, Entry { hosts, resolved, is_waiting: false })
+    (name, hosts, resolved)
 }
 
 /// Returns the host of `ip`, `ip:port`, `[ip]`, `[ip]:port`, `host` or `host:port`.

@@ -1,47 +1,44 @@
 //! Runs the failure detector of `cluster-detector` with sockets and the clock.
 
 mod hosts;
+mod network;
+mod paths;
 mod socket;
+mod streams;
 
 use std::{
-    collections::BTreeMap,
-    io::ErrorKind,
-    net::{IpAddr, SocketAddr},
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use cluster_core::{Member, NodeName, Observation, Reason};
-use cluster_detector::{
-    DATAGRAM_BYTES_MAX, Description, Detector, Message, NodeId, Options, Output, PORTS, PortState, Rejection,
-    Sessions,
-};
-use tokio::{
-    net::TcpStream,
-    task::JoinSet,
-    time::{sleep_until, timeout},
-};
+use cluster_core::{Explanation, Member, NodeName, Observation, Reason};
+use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, PortState};
+use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{info, warn};
 
-use self::{hosts::Hosts, socket::Sockets};
-use crate::{
-    clock,
-    config::FailureDetectorConfig,
-    status::{Counters, counters::DatagramResult},
-};
+pub(crate) use self::paths::test_paths;
+use self::{hosts::Hosts, network::Network, socket::Sockets, streams::test_port};
+use crate::{clock, config::FailureDetectorConfig, status::Counters};
+
+/// Suggested fix for a member that is up, and does not answer.
+pub(crate) const UNWATCHED_HELP: &str =
+    "its death will be noticed late; `cluster-host doctor` finds the cause";
+/// Suggested fix for a member that answers only by TCP.
+pub(crate) const ONLY_TCP_HELP: &str = "UDP does not pass; allow the port of the failure detector for UDP";
 
 /// Time between two readings of the secrets, and between two lookups of a member that does not answer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of datagrams that are received before the deadlines are handled.
-const BATCH_DATAGRAMS_MAX: usize = 256;
-/// Maximum number of concurrent TCP attempts. A probe repeats an attempt that was left out.
-const CONNECTIONS_MAX: usize = 256;
+/// Time for the connections and handshakes of a leave message by TCP.
+const LAST_MESSAGE_TIME: Duration = Duration::from_millis(200);
+/// Maximum number of concurrent tests of TCP ports. A probe repeats a test that was left out.
+const PORT_TESTS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     config: FailureDetectorConfig,
-    sockets: Sockets,
-    sessions: Sessions,
+    network: Network,
     /// Current reading of the secrets. A file system can hang, so it has a thread of its own.
     secrets: JoinSet<Result<Vec<String>, Reason>>,
     /// `None` until the local node can be described.
@@ -49,15 +46,13 @@ pub(crate) struct FailureDetector {
     hosts: Hosts,
     /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
     restored: BTreeMap<NodeName, Option<u64>>,
-    connections: JoinSet<Option<(NodeId, PortState)>>,
+    port_tests: JoinSet<(NodeId, Option<PortState>)>,
     /// Results that the controller has not taken yet.
     observations: Vec<(NodeName, Observation)>,
     refresh_at: Instant,
-    /// Whether connections are accepted. After an error, such as too many open files, they wait for the next
-    /// refresh.
-    is_accepting: bool,
+    /// Members that answered only by TCP at the last refresh.
+    without_udp: BTreeSet<NodeName>,
     has_secret_error: bool,
-    counters: Arc<Counters>,
 }
 
 impl FailureDetector {
@@ -74,22 +69,21 @@ impl FailureDetector {
                 .with_help("set `port` or `bind` in [failure_detector]")
         })?;
         info!(address = %sockets.address, "failure detector started");
-        let mut sessions = Sessions::new(cluster, sockets.address.port(), fastrand::u64(..));
-        sessions.set_secrets(&secrets);
+        let public_port = config.advertise.unwrap_or(sockets.address).port();
+        let mut network = Network::new(sockets, cluster, public_port, Some(counters));
+        network.sessions.set_secrets(&secrets);
         Ok(Self {
             config: config.clone(),
-            sockets,
-            sessions,
+            network,
             secrets: JoinSet::new(),
             detector: None,
             hosts: Hosts::default(),
             restored: BTreeMap::new(),
-            connections: JoinSet::new(),
+            port_tests: JoinSet::new(),
             observations: Vec::new(),
             refresh_at: now.instant + REFRESH_INTERVAL,
-            is_accepting: true,
+            without_udp: BTreeSet::new(),
             has_secret_error: false,
-            counters,
         })
     }
 
@@ -112,25 +106,19 @@ impl FailureDetector {
             let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
             self.detector =
                 Some(Detector::new(Options { timeout, port, seed: fastrand::u64(..) }, local, now));
-            // A member without addresses follows with its next lookup.
-            let resolved = self.hosts.iter().filter(|(_, hosts)| !hosts.is_empty());
-            for (name, hosts) in Vec::from_iter(resolved.map(|(name, hosts)| (name.clone(), hosts.to_vec())))
-            {
-                self.set_hosts(&name, &hosts);
-            }
+            Vec::from_iter(self.hosts.names().cloned()).iter().for_each(|name| self.locate(name));
         }
         self.flush();
     }
 
-    /// Follows a change of a member. `None` means that it was removed.
-    pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
+    /// Follows a change of a member. `None` means that it was removed. Its heartbeats arrive from `source`.
+    pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, source: Option<IpAddr>) {
         if let Some(member) = member.filter(|member| !member.is_self) {
             if member.is_up() && member.evidence.answered && !self.hosts.contains(name) {
                 self.restored.insert(name.clone(), member.incarnation);
             }
-            if let Some(hosts) = self.hosts.set(member) {
-                self.set_hosts(name, &hosts);
-            }
+            self.hosts.set(member, source);
+            self.locate(name);
         } else {
             self.hosts.remove(name);
             self.restored.remove(name);
@@ -140,9 +128,18 @@ impl FailureDetector {
         }
     }
 
-    fn set_hosts(&mut self, name: &NodeName, hosts: &[IpAddr]) {
-        if let Some(detector) = &mut self.detector {
-            detector.set_member(name, hosts, clock::now().instant);
+    /// Adds the path to a member to its explanation.
+    pub(super) fn explain(&self, explanation: &mut Explanation) {
+        if let Some(detector) = &self.detector {
+            explanation.failure_detector_address = detector.address(&explanation.name);
+            explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
+        }
+    }
+
+    /// Passes the location of a member to the detector, if both are known.
+    fn locate(&mut self, name: &NodeName) {
+        if let (Some(detector), Some((location, is_expected))) = (&mut self.detector, self.hosts.get(name)) {
+            detector.set_member(name, location, is_expected, clock::now().instant);
             if let Some(incarnation) = self.restored.remove(name) {
                 detector.restore_member(name, incarnation);
             }
@@ -158,18 +155,21 @@ impl FailureDetector {
             }
             let due = self.detector.as_ref().map_or(self.refresh_at, Detector::poll_timeout);
             tokio::select! {
-                _ready = self.sockets.udp.readable() => {}
+                () = self.network.ready() => {}
                 () = sleep_until(due.into()) => {}
-                accepted = self.sockets.tcp.accept(), if self.is_accepting => self.is_accepting = accepted.is_ok(),
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
-                (name, hosts) = self.hosts.next() => self.set_hosts(&name, &hosts),
-                Some(joined) = self.connections.join_next() => {
-                    if let (Ok(Some((id, port))), Some(detector)) = (joined, &mut self.detector) {
+                name = self.hosts.next() => self.locate(&name),
+                Some(joined) = self.port_tests.join_next() => {
+                    if let (Ok((id, Some(port))), Some(detector)) = (joined, &mut self.detector) {
                         detector.handle_port(id, port);
                     }
                 }
             }
-            let is_flooded = self.receive();
+            let is_flooded = self.network.receive(|from, message| {
+                if let Some(detector) = &mut self.detector {
+                    detector.handle_message(from, message, clock::now().instant);
+                }
+            });
             let now = clock::now().instant;
             if let Some(detector) = &mut self.detector {
                 detector.handle_timeout(now);
@@ -183,64 +183,51 @@ impl FailureDetector {
         }
     }
 
-    /// Handles the datagrams that wait. Returns whether there may be more.
-    fn receive(&mut self) -> bool {
-        let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
-        for _ in 0..BATCH_DATAGRAMS_MAX {
-            let Ok((bytes, from)) = self.sockets.udp.try_recv_from(&mut buffer) else { return false };
-            let now = clock::now().instant;
-            let result = match self.sessions.receive(from, buffer.get(..bytes).unwrap_or_default(), now) {
-                Ok(Some((from, message))) => {
-                    Message::decode(&message).map_or(DatagramResult::Unreadable, |message| {
-                        if let Some(detector) = &mut self.detector {
-                            detector.handle_message(from, message, now);
-                        }
-                        DatagramResult::Accepted
-                    })
-                }
-                Ok(None) => DatagramResult::Handshake,
-                Err(Rejection::Unreadable) => DatagramResult::Unreadable,
-                Err(Rejection::Duplicate) => DatagramResult::Duplicate,
-                Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
-            };
-            self.counters.datagram(result);
-        }
-        true
-    }
-
     /// Carries out the outputs of the detector.
     fn flush(&mut self) {
         while let Some(output) = self.detector.as_mut().and_then(Detector::poll_output) {
             match output {
-                Output::Send(destinations, message) => {
-                    let (message, now) = (message.encode(), clock::now().instant);
-                    for to in destinations {
-                        self.sessions.send(to, &message, now);
-                    }
-                }
-                Output::Connect(id, address) if self.connections.len() < CONNECTIONS_MAX => {
-                    self.connections.spawn(connect(id, address, self.config.timeout.get()));
+                Output::Send(destinations, message) => self.network.send(&destinations, &message),
+                Output::Connect(id, address) if self.port_tests.len() < PORT_TESTS_MAX => {
+                    let limit = self.config.timeout.get();
+                    self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
                 }
                 Output::Connect(..) => {}
                 Output::Observed(name, observation) => self.observations.push((name, observation)),
             }
         }
-        while let Some((to, datagram)) = self.sessions.poll_transmit() {
-            let is_sent = self.sockets.send(&datagram, to).is_ok();
-            self.counters.datagram(if is_sent { DatagramResult::Sent } else { DatagramResult::Unsent });
+        self.network.flush();
+    }
+
+    /// Waits until the last message has left by TCP, if UDP does not pass.
+    pub(super) async fn close(mut self) {
+        if self.detector.as_ref().is_some_and(Detector::uses_tcp) {
+            let run = async {
+                loop {
+                    self.next().await;
+                }
+            };
+            let _elapsed = tokio::time::timeout(LAST_MESSAGE_TIME, run).await;
         }
     }
 
     fn refresh(&mut self, now: Instant) {
-        (self.refresh_at, self.is_accepting) = (now + REFRESH_INTERVAL, true);
+        self.refresh_at = now + REFRESH_INTERVAL;
         if self.secrets.is_empty() {
             self.read_secrets();
         }
-        self.sessions.retain(self.detector.iter().flat_map(Detector::addresses), now);
-        let is_silent =
-            |name: &&NodeName| self.detector.as_ref().is_some_and(|detector| !detector.is_alive(name));
-        let silent: Vec<_> = self.hosts.iter().map(|(name, _)| name).filter(is_silent).cloned().collect();
+        self.network.retain(self.detector.iter().flat_map(Detector::addresses), now);
+        let Some(detector) = &self.detector else { return };
+        let silent: Vec<_> = self.hosts.names().filter(|name| !detector.is_alive(name)).cloned().collect();
         silent.iter().for_each(|name| self.hosts.resolve(name));
+        let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
+        for node in without_udp.difference(&self.without_udp) {
+            warn!(%node, help = ONLY_TCP_HELP, "node answers only by TCP");
+        }
+        for node in self.without_udp.difference(&without_udp).filter(|node| detector.is_alive(node)) {
+            info!(%node, "node answers by UDP again");
+        }
+        self.without_udp = without_udp;
     }
 
     /// Begins to read the secrets. The result of an earlier reading is dropped.
@@ -252,7 +239,7 @@ impl FailureDetector {
 
     fn handle_secrets(&mut self, secrets: &Result<Vec<String>, Reason>) {
         match secrets {
-            Ok(secrets) => self.sessions.set_secrets(secrets),
+            Ok(secrets) => self.network.sessions.set_secrets(secrets),
             Err(_) if self.has_secret_error => {}
             Err(reason) => {
                 warn!(
@@ -263,12 +250,5 @@ impl FailureDetector {
             }
         }
         self.has_secret_error = secrets.is_err();
-    }
-}
-
-async fn connect(id: NodeId, address: SocketAddr, limit: Duration) -> Option<(NodeId, PortState)> {
-    match timeout(limit, TcpStream::connect(address)).await.ok()? {
-        Ok(_closed_here) => Some((id, PortState::Open)),
-        Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some((id, PortState::Closed)),
     }
 }

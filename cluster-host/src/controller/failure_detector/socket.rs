@@ -1,11 +1,11 @@
-//! Sockets of the failure detector: UDP for its messages, and TCP at the same port, which shows that the
-//! process exists.
+//! Sockets of the failure detector: UDP, and TCP at the same port.
 
 use std::{
     io::{self, ErrorKind},
     net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use cluster_datagram::{Sessions, SpareSocket};
 use cluster_detector::PORTS;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
@@ -22,11 +22,12 @@ pub(super) struct Sockets {
     pub(super) address: SocketAddr,
     /// The UDP socket again, because tokio cannot send until it has seen a socket ready.
     sender: net::UdpSocket,
-    spare: Option<net::UdpSocket>,
+    spare: SpareSocket,
 }
 
 impl Sockets {
     /// Listens at the first port that is free for both protocols. Without `ip`, it listens at all addresses.
+    /// With the port 0, the kernel chooses the ports, and only that of UDP is known.
     pub(super) fn bind(ip: Option<IpAddr>, first_port: u16) -> io::Result<Self> {
         let has_ipv6 = || net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
         let ip = ip.unwrap_or_else(|| {
@@ -46,28 +47,25 @@ impl Sockets {
         drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
         let tcp = open(address, Type::STREAM)?;
         tcp.listen(BACKLOG)?;
-        let sender = udp.try_clone()?.into();
+        let sender: net::UdpSocket = udp.try_clone()?.into();
+        let address = sender.local_addr()?;
         let (udp, tcp) = (UdpSocket::from_std(udp.into())?, TcpListener::from_std(tcp.into())?);
-        Ok(Self { udp, tcp, address, sender, spare: None })
+        Ok(Self { udp, tcp, address, sender, spare: SpareSocket::default() })
     }
 
     /// Sends a datagram without waiting.
-    ///
-    /// Linux keeps datagrams for a dead neighbour in the send buffer until ARP gives up, after 3 s. Pings to
-    /// a few dead machines fill the buffer. Datagrams to living machines then use a spare socket.
-    pub(super) fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
+    pub(super) fn send(&mut self, mut datagram: Vec<u8>, to: SocketAddr) -> io::Result<()> {
         let to = match (self.address, to) {
             (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
             _ => to,
         };
-        for socket in [Some(&self.sender), self.spare.as_ref()].into_iter().flatten() {
-            match socket.send_to(datagram, to) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                result => return result.map(drop),
+        match self.sender.send_to(&datagram, to) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                Sessions::mark_as_spare(&mut datagram);
+                self.spare.send(self.address.ip(), &datagram, to)
             }
+            result => result.map(drop),
         }
-        let spare = open((self.address.ip(), 0).into(), Type::DGRAM)?;
-        self.spare.insert(spare.into()).send_to(datagram, to).map(drop)
     }
 }
 

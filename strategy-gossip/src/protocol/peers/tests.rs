@@ -53,7 +53,9 @@ impl Script {
     fn report(&mut self) -> String {
         match self.peers.poll_changes(self.now) {
             None => String::new(),
-            Some(changes) => format!("+{:?} -{:?}", changes.upserts, changes.removals),
+            // Each daemon with a host name has this entry.
+            Some(changes) => format!("+{:?} -{:?}", changes.upserts, changes.removals)
+                .replace(r#", ".source": "10.0.0.1""#, ""),
         }
     }
 }

@@ -1,13 +1,6 @@
 use std::net::Ipv4Addr;
 
-use cluster_core::{FAILURE_BYTES_MAX, Node};
-
 use super::*;
-use crate::{
-    DESCRIPTION_BYTES_MAX,
-    digest::Digest,
-    message::{Body, Description, Message, NodeId},
-};
 
 /// Two daemons, and a recording of all datagrams with their receivers.
 struct Pair {
@@ -17,8 +10,8 @@ struct Pair {
     starts: u64,
 }
 
-fn address(daemon: usize) -> SocketAddr {
-    (Ipv4Addr::new(10, 0, 0, u8::try_from(daemon).unwrap()), 7950).into()
+fn address(daemon: usize) -> Endpoint {
+    Endpoint::udp((Ipv4Addr::new(10, 0, 0, u8::try_from(daemon).unwrap()), 7950).into())
 }
 
 fn sessions(cluster: &str, secrets: &[&str], seed: u64) -> Sessions {
@@ -50,9 +43,11 @@ impl Pair {
         self.daemons[0].poll_transmit().unwrap().1
     }
 
-    /// Passes a datagram to a daemon. It comes from another port than the one at which its sender receives.
+    /// Passes a datagram to a daemon. It comes from a spare socket.
     fn receive(&mut self, to: usize, datagram: &[u8]) -> Result<Option<String>, Rejection> {
-        let received = self.daemons[to].receive((address(1 - to).ip(), 40_000).into(), datagram, self.now)?;
+        let (from, mut datagram) = ((address(1 - to).address.ip(), 40_000).into(), datagram.to_vec());
+        Sessions::mark_as_spare(&mut datagram);
+        let received = self.daemons[to].receive(Endpoint::udp(from), &datagram, self.now)?;
         assert!(received.as_ref().is_none_or(|(from, _)| *from == address(1 - to)));
         Ok(received.map(|(_, message)| String::from_utf8(message).unwrap()))
     }
@@ -164,7 +159,7 @@ fn damaged_datagrams_have_no_effect_and_do_not_block_the_original() {
         let (_, datagram) = pair.daemons[from].poll_transmit().unwrap();
         for index in 0..datagram.len() {
             let mut changed = datagram.clone();
-            changed[index] ^= 0x80;
+            changed[index] ^= 0x40;
             assert!(
                 pair.receive(1 - from, &changed).is_err()
                     && pair.receive(1 - from, &datagram[..index]).is_err()
@@ -229,7 +224,7 @@ fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session
     assert!(pair.is_connected());
     let (_, initiation) = pair.recorded[0].clone();
     for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {
-        pair.daemons[1].send((Ipv4Addr::new(10, 1, 0, 1), port).into(), b"ping", pair.now);
+        pair.daemons[1].send(Endpoint::udp((Ipv4Addr::new(10, 1, 0, 1), port).into()), b"ping", pair.now);
         assert_eq!(pair.receive(1, &initiation), Ok(None));
     }
     let Sessions { initiated, initiated_to, responded, transmits, .. } = &mut pair.daemons[1];
@@ -241,17 +236,19 @@ fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session
 }
 
 #[test]
-fn the_largest_message_fits_in_a_datagram() {
-    let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
-    let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
-    let description =
-        Description { node: node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), outlives_daemon: true };
-    let mut digest = Digest::default();
-    digest.replace(u64::MAX - 1, 0, u64::MAX);
-    let body = Body::Ack { description, relay_to: Some((std::net::Ipv6Addr::LOCALHOST, u16::MAX).into()) };
-    let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
-    assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+fn answers_go_to_the_source_and_count_for_the_address_that_was_dialled() {
     let mut pair = Pair::new();
-    assert!(pair.is_connected());
-    assert!(pair.seal(&"x".repeat(message.encode().len())).len() <= DATAGRAM_BYTES_MAX);
+    let translated = Endpoint::udp((Ipv4Addr::new(192, 0, 2, 1), 40_000).into());
+    pair.send(0, "ping");
+    let mut pass = |from: usize| {
+        let (to, datagram) = pair.daemons[from].poll_transmit().unwrap();
+        let received = pair.daemons[1 - from].receive(translated, &datagram, pair.now).unwrap();
+        if let Some((source, _)) = &received {
+            pair.daemons[1 - from].send(*source, b"ack", pair.now);
+        }
+        (to, received.map(|(source, message)| (source, datagram.len() - message.len())))
+    };
+    assert_eq!([pass(0), pass(1)], [(address(1), None), (translated, None)]);
+    assert_eq!(pass(0), (address(1), Some((translated, Sessions::OVERHEAD_BYTES))));
+    assert_eq!(pass(1), (translated, Some((address(1), Sessions::OVERHEAD_BYTES))));
 }

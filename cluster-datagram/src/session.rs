@@ -1,4 +1,4 @@
-//! Encrypted sessions over UDP, in which a recorded datagram has no effect. They use no wall clock.
+//! Encrypted sessions between two daemons, in which a recorded datagram has no effect. They use no wall clock.
 //!
 //! The construction is that of [WireGuard], with the shared secret instead of static keys. A handshake of the
 //! [Noise] pattern `NNpsk0` gives fresh keys to both sides. Each message then has a counter, which the receiver
@@ -12,6 +12,9 @@
 //! "CHFD" 02 | 04 | session id
 //! ```
 //!
+//! Answers go to the source of a datagram, so that they pass NAT. If the highest bit of the kind is set, the source
+//! is a [`SpareSocket`](crate::SpareSocket), and answers go to the port in the handshake.
+//!
 //! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
 //! [Noise]: https://noiseprotocol.org/noise.html
 //! [RFC 7296]: https://www.rfc-editor.org/rfc/rfc7296#section-2.21.4
@@ -19,21 +22,20 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
-    net::SocketAddr,
     time::{Duration, Instant},
 };
 
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 
-/// Maximum size of a datagram. It fits in one packet on nearly all networks, also in a tunnel.
-pub const DATAGRAM_BYTES_MAX: usize = 1_400;
+use crate::{DATAGRAM_BYTES_MAX, Endpoint, window::Window};
 
 const MAGIC: &[u8] = b"CHFD\x02";
 const INITIATION: u8 = 1;
 const RESPONSE: u8 = 2;
 const MESSAGE: u8 = 3;
 const RESET: u8 = 4;
+const FROM_SPARE: u8 = 0x80;
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// Size of the longer message of a handshake, rounded up.
 const HANDSHAKE_BYTES: usize = 64;
@@ -73,16 +75,16 @@ pub struct Sessions {
     next_id: u64,
     /// Handshakes that wait for a response, and their ids by address.
     initiated: BTreeMap<u64, Handshake>,
-    initiated_to: BTreeMap<SocketAddr, u64>,
+    initiated_to: BTreeMap<Endpoint, u64>,
     /// Sessions that wait for their first message. Until then, their initiation may be a recording.
     responded: BTreeMap<u64, Session>,
     established: BTreeMap<u64, Session>,
-    routes: BTreeMap<SocketAddr, Route>,
-    transmits: VecDeque<(SocketAddr, Vec<u8>)>,
+    routes: BTreeMap<Endpoint, Route>,
+    transmits: VecDeque<(Endpoint, Vec<u8>)>,
 }
 
 struct Handshake {
-    to: SocketAddr,
+    to: Endpoint,
     key: Key,
     state: HandshakeState,
     initiation: Vec<u8>,
@@ -93,8 +95,10 @@ struct Handshake {
 struct Session {
     key: Key,
     transport: StatelessTransportState,
-    /// Port at which the other daemon receives. It may send from another one.
+    /// Port at which the other daemon receives.
     port: u16,
+    /// Destination of the handshake, if the local daemon began it. The answers may have another source.
+    dialled: Option<Endpoint>,
     counter: u64,
     window: Window,
     /// Whether a reset has arrived.
@@ -110,16 +114,18 @@ struct Route {
     used_at: Instant,
 }
 
-/// Counters that have arrived: the sliding window of RFC 4303, section 3.4.3.
-#[derive(Debug, Clone, Copy, Default)]
-struct Window {
-    highest: u64,
-    /// Bit `n` stands for the counter `highest - n`.
-    seen: u128,
+/// Source of a datagram.
+#[derive(Clone, Copy)]
+struct Source {
+    endpoint: Endpoint,
+    is_spare: bool,
 }
 
 impl Sessions {
-    /// Creates the sessions of a daemon that receives at `port`. They need [`Sessions::set_secrets`]. Give each
+    /// Bytes that a datagram has in addition to its message.
+    pub const OVERHEAD_BYTES: usize = MAGIC.len() + 1 + 2 * size_of::<u64>() + TAG_BYTES;
+
+    /// Creates the sessions of a daemon that others reach at `port`. They need [`Sessions::set_secrets`]. Give each
     /// process another `seed`.
     #[must_use]
     pub fn new(cluster: &str, port: u16, seed: u64) -> Self {
@@ -154,7 +160,7 @@ impl Sessions {
 
     /// Sends a message to the daemon that receives at an address. Without a session, the message waits for a
     /// handshake. Each further message repeats that handshake, so it needs no timer.
-    pub fn send(&mut self, to: SocketAddr, message: &[u8], now: Instant) {
+    pub fn send(&mut self, to: Endpoint, message: &[u8], now: Instant) {
         if let Some(route) = self.routes.get_mut(&to)
             && let Some(session) = self.established.get_mut(&route.current)
         {
@@ -172,21 +178,21 @@ impl Sessions {
         }
     }
 
-    /// Handles a datagram. If it has a message, returns the address at which its sender receives, and the
-    /// message.
+    /// Handles a datagram. If it has a message, returns the address for answers, and the message.
     ///
     /// # Errors
     /// [`Rejection`]. No session has changed then.
     pub fn receive(
         &mut self,
-        from: SocketAddr,
+        from: Endpoint,
         datagram: &[u8],
         now: Instant,
-    ) -> Result<Option<(SocketAddr, Vec<u8>)>, Rejection> {
+    ) -> Result<Option<(Endpoint, Vec<u8>)>, Rejection> {
         let mut from = from;
-        from.set_ip(from.ip().to_canonical());
+        from.address.set_ip(from.address.ip().to_canonical());
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
-        match kind {
+        let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
+        match kind & !FROM_SPARE {
             INITIATION => self.handle_initiation(from, id, body).ok_or(Rejection::Unreadable)?,
             RESPONSE => self.handle_response(id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
@@ -197,13 +203,20 @@ impl Sessions {
     }
 
     /// Returns the next datagram with its destination, and removes it.
-    pub fn poll_transmit(&mut self) -> Option<(SocketAddr, Vec<u8>)> {
+    pub fn poll_transmit(&mut self) -> Option<(Endpoint, Vec<u8>)> {
         self.transmits.pop_front()
+    }
+
+    /// Marks a datagram that is sent from a [`SpareSocket`](crate::SpareSocket).
+    pub fn mark_as_spare(datagram: &mut [u8]) {
+        if let Some(kind) = datagram.get_mut(MAGIC.len()) {
+            *kind |= FROM_SPARE;
+        }
     }
 
     /// Keeps a session with each of these addresses, so that a last message needs no handshake. Drops the other
     /// sessions when they have been idle for a minute. Call it every few seconds.
-    pub fn retain(&mut self, addresses: impl IntoIterator<Item = SocketAddr>, now: Instant) {
+    pub fn retain(&mut self, addresses: impl IntoIterator<Item = Endpoint>, now: Instant) {
         let addresses = BTreeSet::from_iter(addresses);
         self.routes.retain(|address, route| addresses.contains(address) || now < route.used_at + IDLE_AFTER);
         let used = self.routes.values().flat_map(|route| route.previous.into_iter().chain([route.current]));
@@ -220,7 +233,7 @@ impl Sessions {
     }
 
     /// Begins or repeats the handshake with an address.
-    fn connect(&mut self, to: SocketAddr, now: Instant) -> Option<&mut Handshake> {
+    fn connect(&mut self, to: Endpoint, now: Instant) -> Option<&mut Handshake> {
         let id = self.initiated_to.get(&to).copied().or_else(|| self.initiate(to, now))?;
         let handshake = self.initiated.get_mut(&id)?;
         if handshake.retry_at <= now {
@@ -230,7 +243,7 @@ impl Sessions {
         Some(handshake)
     }
 
-    fn initiate(&mut self, to: SocketAddr, now: Instant) -> Option<u64> {
+    fn initiate(&mut self, to: Endpoint, now: Instant) -> Option<u64> {
         let (id, key) = (self.take_id(), *self.keys.first()?);
         let mut state = self.handshake(id, &key, true)?;
         let initiation = handshake_datagram(INITIATION, id, &mut state, &self.port.to_le_bytes())?;
@@ -243,7 +256,7 @@ impl Sessions {
         Some(id)
     }
 
-    fn handle_initiation(&mut self, mut from: SocketAddr, id: u64, body: &[u8]) -> Option<()> {
+    fn handle_initiation(&mut self, from: Source, id: u64, body: &[u8]) -> Option<()> {
         // A daemon that shares its machine with a member also probes its own port.
         if self.initiated.contains_key(&id) {
             return Some(());
@@ -259,9 +272,8 @@ impl Sessions {
         if self.responded.len() >= HANDSHAKES_MAX {
             self.responded.pop_first();
         }
-        self.responded.insert(session, Session::new(key, state, port)?);
-        from.set_port(port);
-        self.transmits.push_back((from, response));
+        self.responded.insert(session, Session::new(key, state, port, None)?);
+        self.transmits.push_back((from.reply_to(port), response));
         Some(())
     }
 
@@ -273,8 +285,8 @@ impl Sessions {
             self.initiated.remove(&id).ok_or(Rejection::Duplicate)?;
         self.initiated_to.remove(&to);
         let id = u64::from_le_bytes(session);
-        let mut session =
-            Session::new(key, state, u16::from_le_bytes([low, high])).ok_or(Rejection::Unreadable)?;
+        let mut session = Session::new(key, state, u16::from_le_bytes([low, high]), Some(to))
+            .ok_or(Rejection::Unreadable)?;
         self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
         self.establish(id, session);
         self.route(to, id, now);
@@ -283,26 +295,26 @@ impl Sessions {
 
     fn handle_message(
         &mut self,
-        mut from: SocketAddr,
+        from: Source,
         id: u64,
         body: &[u8],
         now: Instant,
-    ) -> Result<(SocketAddr, Vec<u8>), Rejection> {
+    ) -> Result<(Endpoint, Vec<u8>), Rejection> {
         let Some(session) = self.established.get_mut(&id).or_else(|| self.responded.get_mut(&id)) else {
-            self.transmits.push_back((from, header(RESET, id)));
+            self.transmits.push_back((from.endpoint, header(RESET, id)));
             return Err(Rejection::UnknownSession);
         };
+        let from = session.dialled.unwrap_or_else(|| from.reply_to(session.port));
         let (counter, message) = session.open(body).ok_or(Rejection::Unreadable)?;
         let Some(window) = session.window.with(counter) else {
             // The network usually repeats only the last datagram. A sender whose machine was restored from a
             // snapshot repeats older counters, and needs another session.
-            if counter != session.window.highest {
+            if counter != session.window.highest() {
                 self.transmits.push_back((from, header(RESET, id)));
             }
             return Err(Rejection::Duplicate);
         };
         session.window = window;
-        from.set_port(session.port);
         // The other side sends in a session that was reset until it receives a message in the next one.
         let is_replaced = session.is_reset && self.routes.contains_key(&from);
         if let Some(session) = self.responded.remove(&id) {
@@ -321,7 +333,7 @@ impl Sessions {
     }
 
     /// Makes a session the one for sending to an address.
-    fn route(&mut self, address: SocketAddr, id: u64, now: Instant) {
+    fn route(&mut self, address: Endpoint, id: u64, now: Instant) {
         let old = self.routes.get(&address);
         if old.is_some() || self.routes.len() < SESSIONS_MAX {
             let previous =
@@ -349,10 +361,20 @@ impl fmt::Debug for Sessions {
     }
 }
 
+impl Source {
+    /// Returns where the sender receives, if its handshake had this port.
+    fn reply_to(mut self, port: u16) -> Endpoint {
+        if self.is_spare {
+            self.endpoint.address.set_port(port);
+        }
+        self.endpoint
+    }
+}
+
 impl Session {
-    fn new(key: Key, state: HandshakeState, port: u16) -> Option<Self> {
+    fn new(key: Key, state: HandshakeState, port: u16, dialled: Option<Endpoint>) -> Option<Self> {
         let transport = state.into_stateless_transport_mode().ok()?;
-        Some(Self { key, transport, port, counter: 0, window: Window::default(), is_reset: false })
+        Some(Self { key, transport, port, dialled, counter: 0, window: Window::default(), is_reset: false })
     }
 
     fn seal(&mut self, id: u64, message: &[u8]) -> Option<Vec<u8>> {
@@ -369,19 +391,6 @@ impl Session {
         let bytes = self.transport.read_message(counter, encrypted, &mut message).ok()?;
         message.truncate(bytes);
         Some((counter, message))
-    }
-}
-
-impl Window {
-    /// Returns the window with a further counter. Returns `None` if the counter may have arrived before.
-    fn with(self, counter: u64) -> Option<Self> {
-        let shift = |bits: u128, by: u64| bits.checked_shl(u32::try_from(by).ok()?);
-        if counter > self.highest {
-            let seen = shift(self.seen, counter - self.highest).unwrap_or_default();
-            return Some(Self { highest: counter, seen: seen | 1 });
-        }
-        let bit = shift(1, self.highest - counter)?;
-        (self.seen & bit == 0).then_some(Self { seen: self.seen | bit, ..self })
     }
 }
 

@@ -1,0 +1,101 @@
+//! Test of the paths between the local machine and other daemons, for `cluster-host doctor`.
+//!
+//! The test is a node that is no member, so it changes nothing. It pings each daemon. For the other direction, it
+//! makes that daemon a witness, which pings the local daemon.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use cluster_core::{Node, NodeName};
+use cluster_datagram::{Endpoint, Transport};
+
+use crate::{
+    digest::Digest,
+    message::{Body, Description, Message, NodeId},
+};
+
+const TRANSPORTS: [Transport; 2] = [Transport::Udp, Transport::Tcp];
+/// Sender of all messages. No name is known to have this hash.
+const SENDER: NodeId = NodeId(0);
+
+/// Test of several daemons.
+#[derive(Debug)]
+pub struct PathTest {
+    local: NodeName,
+    local_address: SocketAddr,
+    peers: BTreeMap<NodeName, (SocketAddr, Paths)>,
+}
+
+/// Result for one daemon.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Paths {
+    /// Protocols by which the daemon has answered a ping.
+    pub outbound: Vec<Transport>,
+    /// Protocols by which the local daemon has answered its ping.
+    pub inbound: Vec<Transport>,
+    /// Another node that answers at the address.
+    pub other_node: Option<NodeName>,
+}
+
+impl PathTest {
+    /// Creates a test. `local_address` is only for daemons that know no address of the local one.
+    #[must_use]
+    pub fn new(
+        local: NodeName,
+        local_address: SocketAddr,
+        peers: impl IntoIterator<Item = (NodeName, SocketAddr)>,
+    ) -> Self {
+        let peers = peers.into_iter().map(|(name, address)| (name, (address, Paths::default()))).collect();
+        Self { local, local_address, peers }
+    }
+
+    /// Returns the messages for the paths that have not passed yet. Send them repeatedly, because of loss.
+    #[must_use]
+    pub fn messages(&self) -> Vec<(Endpoint, Message)> {
+        let mut messages = Vec::new();
+        let mut add = |address, transport, body| {
+            let message = Message { sender: SENDER, incarnation: None, digest: Digest::default(), body };
+            messages.push((Endpoint { address, transport }, message));
+        };
+        let description = Description { node: Node::new(self.local.clone()), outlives_daemon: false };
+        for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
+        {
+            if !paths.outbound.contains(&transport) {
+                add(*address, transport, Body::Ping { description: description.clone(), relay_to: None });
+            }
+            let target = NodeId::of(&self.local);
+            let local = Endpoint { address: self.local_address, transport };
+            for by in TRANSPORTS.into_iter().filter(|_| !paths.inbound.contains(&transport)) {
+                add(*address, by, Body::PingRequest { target, address: local, round: 0 });
+            }
+        }
+        messages
+    }
+
+    /// Handles a message.
+    pub fn handle_message(&mut self, from: Endpoint, message: &Message) {
+        for (name, (_, paths)) in self.peers.iter_mut().filter(|(_, (address, _))| *address == from.address) {
+            let is_peer = NodeId::of(name) == message.sender;
+            let (passed, transport) = match &message.body {
+                Body::Ack { .. } if is_peer => (&mut paths.outbound, from.transport),
+                Body::Ack { description, .. } => {
+                    paths.other_node = Some(description.node.name().clone());
+                    continue;
+                }
+                Body::IndirectAck { description, address }
+                    if is_peer && *description.node.name() == self.local =>
+                {
+                    (&mut paths.inbound, address.transport)
+                }
+                _ => continue,
+            };
+            if !passed.contains(&transport) {
+                passed.push(transport);
+            }
+        }
+    }
+
+    /// Returns the results so far.
+    pub fn results(&self) -> impl Iterator<Item = (&NodeName, &Paths)> {
+        self.peers.iter().map(|(name, (_, paths))| (name, paths))
+    }
+}

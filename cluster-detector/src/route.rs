@@ -1,0 +1,162 @@
+//! Addresses of one peer, and the choice among them.
+//!
+//! The source of a datagram may be a temporary address of IPv6, or a mapping of a NAT that only one peer can use.
+//! So a peer is reached at its own address, and a source is only a further candidate.
+
+use std::net::{IpAddr, SocketAddr};
+
+use cluster_datagram::{Endpoint, Transport};
+
+/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
+/// daemons can run on one machine.
+pub const PORTS: u16 = 16;
+/// Number of these ports that a probe tries in one round.
+const PORTS_PER_ROUND: u16 = 4;
+/// Number of answers by TCP without any message by UDP, after which UDP counts as blocked.
+const TCP_ANSWERS_MAX: u8 = 4;
+
+/// Location of a member, according to the strategies and to the member.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Location {
+    /// Addresses of the machine.
+    pub hosts: Vec<IpAddr>,
+    /// Address that the daemon has configured for itself, such as a published port of a container.
+    pub advertised: Option<SocketAddr>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Route {
+    location: Location,
+    /// Best address at which the daemon has answered.
+    address: Option<SocketAddr>,
+    /// Source of its last datagram by UDP.
+    source: Option<SocketAddr>,
+    /// Number of its answers by TCP since then.
+    tcp_answers: u8,
+}
+
+/// Addresses that a ping goes to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Search {
+    /// The best address, if there is one.
+    None,
+    /// All known addresses.
+    Addresses,
+    /// These, and the further ports of this round. Each costs a handshake, so the machine should be known to run.
+    Ports { round: u32 },
+}
+
+/// Quality of an address. The best variant is first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Advertised,
+    Own,
+    Other,
+}
+
+impl Location {
+    /// Returns the location of a machine with one address.
+    #[must_use]
+    pub fn at(host: IpAddr) -> Self {
+        Self { hosts: vec![host], advertised: None }
+    }
+}
+
+impl Route {
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
+    pub(crate) fn lacks_udp(&self) -> bool {
+        self.tcp_answers >= TCP_ANSWERS_MAX
+    }
+
+    /// Replaces the location. Returns whether it has changed.
+    pub(crate) fn set_location(&mut self, location: Location) -> bool {
+        if self.address.is_some() && location.advertised != self.location.advertised {
+            self.address = location.advertised.or(self.address);
+        }
+        std::mem::replace(&mut self.location, location) != self.location
+    }
+
+    /// Handles the source of any message. Returns whether it is new, and as good as the address so far.
+    pub(crate) fn handle_message(&mut self, from: Endpoint, is_answer: bool, first_port: u16) -> bool {
+        if from.transport == Transport::Tcp {
+            self.tcp_answers = self.tcp_answers.saturating_add(is_answer.into());
+            return false;
+        }
+        self.tcp_answers = 0;
+        self.source.replace(from.address) != self.source
+            && self.address != self.source
+            && self.is_as_good(from.address, first_port)
+    }
+
+    /// Handles the source of an answer. If the address so far `is_in_doubt`, a worse one replaces it too. If the
+    /// new address is not the peer's own, returns better ones to try.
+    pub(crate) fn handle_answer(
+        &mut self,
+        from: Endpoint,
+        is_in_doubt: bool,
+        first_port: u16,
+    ) -> Vec<SocketAddr> {
+        let is_other = self.rank(from.address, first_port) == Rank::Other;
+        // No daemon listens at the source port of an accepted connection.
+        let is_usable = !(is_other && from.transport == Transport::Tcp)
+            && (is_in_doubt || self.is_as_good(from.address, first_port));
+        if !is_usable || self.address.replace(from.address) == self.address || !is_other {
+            return Vec::new();
+        }
+        // Another port at the own address is a mapping of a NAT, which may have several daemons behind it.
+        let ports = if self.location.hosts.contains(&from.address.ip()) { PORTS } else { 1 };
+        let ports: Vec<_> = (0..ports).map(|offset| first_port.saturating_add(offset)).collect();
+        self.location.advertised.into_iter().chain(self.own_addresses(&ports)).collect()
+    }
+
+    /// Returns the destinations of a ping, the best one first.
+    pub(crate) fn destinations(&self, first_port: u16, search: Search) -> Vec<SocketAddr> {
+        let mut destinations = Vec::from_iter(self.address);
+        let mut ports = vec![self.address.map_or(first_port, |address| address.port()), first_port];
+        match search {
+            Search::None if self.address.is_some() => return destinations,
+            Search::None | Search::Addresses => {}
+            Search::Ports { round } => {
+                // A probe begins the search in its round 3.
+                let step = u16::try_from(round.wrapping_add(1) % u32::from(PORTS / PORTS_PER_ROUND))
+                    .unwrap_or_default();
+                let first = first_port.saturating_add(step * PORTS_PER_ROUND);
+                ports.extend((0..PORTS_PER_ROUND).map(|offset| first.saturating_add(offset)));
+            }
+        }
+        for address in
+            self.location.advertised.into_iter().chain(self.own_addresses(&ports)).chain(self.source)
+        {
+            if !destinations.contains(&address) {
+                destinations.push(address);
+            }
+        }
+        destinations
+    }
+
+    fn own_addresses(&self, ports: &[u16]) -> impl Iterator<Item = SocketAddr> {
+        self.location
+            .hosts
+            .iter()
+            .flat_map(move |host| ports.iter().map(|port| SocketAddr::new(*host, *port)))
+    }
+
+    fn is_as_good(&self, address: SocketAddr, first_port: u16) -> bool {
+        self.address.is_none_or(|current| self.rank(address, first_port) <= self.rank(current, first_port))
+    }
+
+    fn rank(&self, address: SocketAddr, first_port: u16) -> Rank {
+        if Some(address) == self.location.advertised {
+            Rank::Advertised
+        } else if self.location.hosts.contains(&address.ip())
+            && address.port().wrapping_sub(first_port) < PORTS
+        {
+            Rank::Own
+        } else {
+            Rank::Other
+        }
+    }
+}

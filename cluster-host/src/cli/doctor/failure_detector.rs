@@ -1,0 +1,134 @@
+//! The check of the failure detector: UDP and TCP to each member and back, with one likely cause for each.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use cluster_core::{Explanation, Liveness, NodeName, Reason};
+use cluster_datagram::Transport;
+use cluster_detector::{Paths, PortState};
+use cluster_sdk::Check;
+
+use crate::{cli::output::few, config::FailureDetectorConfig, controller::test_paths};
+
+const NAME: &str = "failure detector";
+
+/// Why a member does not pass.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    NoAddress,
+    OtherNode(NodeName),
+    NoListener,
+    Unreadable,
+    Rejected,
+    Silent,
+    /// A protocol fails from the local machine, to it, or in both directions.
+    Blocked(Transport, &'static str),
+    /// All paths pass, but the daemon has another result.
+    Result(&'static str),
+}
+
+/// Tests the members that the failure detector watches. Members with the same cause share a check.
+pub(super) async fn check(
+    (config, cluster): (&FailureDetectorConfig, &str),
+    local: &NodeName,
+    explanations: &BTreeMap<NodeName, Explanation>,
+) -> Vec<Check> {
+    let address = |known: &Explanation| Some((known.name.clone(), known.failure_detector_address?));
+    let peers: BTreeMap<NodeName, SocketAddr> = explanations.values().filter_map(address).collect();
+    let results = match test_paths((config, cluster), local, &peers).await {
+        Ok(results) => results,
+        Err(reason) => {
+            let help = reason.help().unwrap_or("run the command as the user of the daemon");
+            return vec![Check::warn(NAME, format!("cannot test UDP and TCP: {reason}"), help)];
+        }
+    };
+    let mut groups: BTreeMap<(Option<Cause>, bool), Vec<&str>> = BTreeMap::new();
+    for (name, known) in explanations {
+        let cause = match results.get(name) {
+            Some((paths, port)) => cause(paths, *port, known.failure_detector),
+            None if known.failure_detector.is_some() => Some(Cause::NoAddress),
+            None => continue,
+        };
+        // A listed node may not have started yet, and a node with libcluster has no daemon.
+        let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
+        let is_usual = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
+            && (cause == Some(Cause::NoListener) || (cause == Some(Cause::Silent) && !is_up));
+        groups.entry((cause, is_usual)).or_default().push(name.as_str());
+    }
+    let check = |((cause, is_usual), names): ((Option<Cause>, bool), Vec<&str>)| {
+        let Some(cause) = cause else {
+            let details = format!("{} of {} members answer", names.len(), explanations.len());
+            return Check::pass(NAME, format!("{details} by UDP and TCP, in both directions"));
+        };
+        let reason = cause.reason(config.port.get());
+        let (details, fix) = (format!("{}: {reason}", few(&names)), reason.help().unwrap_or_default());
+        if is_usual { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
+    };
+    groups.into_iter().map(check).collect()
+}
+
+fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> Option<Cause> {
+    if paths.outbound.is_empty() {
+        return Some(match (&paths.other_node, port) {
+            (Some(other), _) => Cause::OtherNode(other.clone()),
+            (None, Some(PortState::Closed)) => Cause::NoListener,
+            (None, Some(PortState::Open)) => Cause::Unreadable,
+            (None, Some(PortState::Rejected)) => Cause::Rejected,
+            (None, None) => Cause::Silent,
+        });
+    }
+    let blocked = [Transport::Udp, Transport::Tcp].into_iter().find_map(|transport| {
+        let direction = match (paths.outbound.contains(&transport), paths.inbound.contains(&transport)) {
+            (true, true) => return None,
+            (false, true) => "from this machine to it",
+            (true, false) => "from it to this machine",
+            (false, false) => "between it and this machine",
+        };
+        Some(Cause::Blocked(transport, direction))
+    });
+    blocked.or_else(|| liveness.filter(|it| *it != Liveness::Alive).map(|it| Cause::Result(it.as_str())))
+}
+
+impl Cause {
+    fn reason(&self, port: u16) -> Reason {
+        let allow = |protocols| {
+            format!(
+                "allow {protocols} port {port} in the firewalls of both machines; behind NAT, publish the port and \
+                 set `advertise`"
+            )
+        };
+        let (message, help) = match self {
+            Self::NoAddress => (
+                "no IP address is known, because its host name does not resolve".to_owned(),
+                "add the name to DNS, or set `addresses` in its [node]".to_owned(),
+            ),
+            Self::OtherNode(other) => (
+                format!("the daemon at its address belongs to {other}"),
+                "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`".to_owned(),
+            ),
+            Self::NoListener => (
+                "its machine runs, but no daemon listens at the port".to_owned(),
+                format!(
+                    "start its daemon with [failure_detector] and port {port}; behind NAT, set `advertise`; for nodes \
+                     without a daemon, set `failure_detector = false` in the topology"
+                ),
+            ),
+            Self::Unreadable => (
+                "its port is open, but the daemon does not answer".to_owned(),
+                "give it the same secret in [failure_detector] and the same `cluster`, unless it is frozen".to_owned(),
+            ),
+            Self::Rejected => ("a firewall rejects the packets".to_owned(), allow("UDP and TCP")),
+            Self::Silent => (
+                "its machine answers neither UDP nor TCP".to_owned(),
+                format!("start the machine, or {}", allow("UDP and TCP")),
+            ),
+            Self::Blocked(Transport::Udp, direction) => (format!("UDP does not pass {direction}"), allow("UDP")),
+            Self::Blocked(Transport::Tcp, direction) => (format!("TCP does not pass {direction}"), allow("TCP")),
+            Self::Result(liveness) => (
+                format!("it answers this command, but is `{liveness}` for the daemon"),
+                "run the command again; if the result stays, check that the path carries packets of 1,280 bytes"
+                    .to_owned(),
+            ),
+        };
+        Reason::new(message).with_help(help)
+    }
+}

@@ -1,0 +1,60 @@
+//! Runs a [`PathTest`] for `cluster-host doctor`.
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+use cluster_core::{NodeName, Reason};
+use cluster_detector::{PathTest, Paths, PortState};
+use futures_util::future::join_all;
+use tokio::time::{interval, timeout};
+
+use super::{network::Network, socket::Sockets, streams::test_port};
+use crate::config::FailureDetectorConfig;
+
+/// Time in which a path must pass. ARP and TCP can repeat a lost packet twice in it.
+const TEST_TIME: Duration = Duration::from_millis(3_500);
+const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Tests UDP and TCP between this machine and other daemons. Also returns the state of each TCP port.
+pub(crate) async fn test_paths(
+    (config, cluster): (&FailureDetectorConfig, &str),
+    local: &NodeName,
+    peers: &BTreeMap<NodeName, SocketAddr>,
+) -> Result<BTreeMap<NodeName, (Paths, Option<PortState>)>, Reason> {
+    let secrets = config.secrets()?;
+    let sockets = Sockets::bind(config.bind, 0)
+        .map_err(|error| Reason::new(format!("cannot open a socket: {error}")))?;
+    let port = sockets.address.port();
+    let mut network = Network::new(sockets, cluster, port, None);
+    network.sessions.set_secrets(&secrets);
+    let own = config
+        .advertise
+        .or_else(|| Some((local.host().parse::<std::net::IpAddr>().ok()?, config.port.get()).into()));
+    let own = own.unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, 0).into());
+    let mut test = PathTest::new(local.clone(), own, peers.clone());
+    let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
+    let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
+    Ok(test.results().zip(ports).map(|((name, paths), port)| (name.clone(), (paths.clone(), port))).collect())
+}
+
+/// Repeats the messages of a test until all paths have passed.
+async fn exchange(network: &mut Network, test: &mut PathTest) {
+    let mut repetitions = interval(REPEAT_INTERVAL);
+    loop {
+        tokio::select! {
+            () = network.ready() => {}
+            _ = repetitions.tick() => {
+                let messages = test.messages();
+                if messages.is_empty() {
+                    return;
+                }
+                messages.iter().for_each(|(to, message)| network.send(&[*to], message));
+            }
+        }
+        network.receive(|from, message| test.handle_message(from, &message));
+        network.flush();
+    }
+}
