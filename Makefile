@@ -75,7 +75,8 @@ lint: ## Check the format, the wording, Clippy, the documentation and the licenc
 
 .PHONY: test-long
 test-long: setup-test-all ## Run tests that take long, or need servers, a browser or other unusual tools
-	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable test-rebar3
+	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable test-rebar3 \
+	    test-networks:namespaces,arp_table,ip,nft,python3,faketime
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
@@ -186,6 +187,12 @@ test-otp: debug ## Test the package with any OTP and Elixir on the PATH. Options
 .PHONY: test-rebar3
 test-rebar3:
 	$(MAKE) test-otp MIX_TEST_OPTIONS="--only rebar3"
+
+# A step of `make test-long`.
+.PHONY: test-networks
+test-networks: debug ## Test the failure detector and gossip under faults of real networks. Options: CASES
+	python3 -B benches/failure_detection --test --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
+	    $(if $(CASES),--cases $(CASES))
 
 # A step of `make test-real`. Each version of Elixir formats code in its own way, so the format is not checked here.
 .PHONY: test-elixir-real

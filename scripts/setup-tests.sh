@@ -87,7 +87,7 @@ test)
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
     install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nginx nodejs \
-        man-db fish zsh systemd binutils python3-venv rustc-web rebar3
+        man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
@@ -109,7 +109,7 @@ dist)
     ;;
 faults) install_packages libfaketime postgresql ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
-bench) install_packages serf nftables iproute2 elixir python3 ;;
+bench) install_packages serf nftables iproute2 elixir python3 libfaketime ;;
 fuzz) install_packages g++ python3 ;;
 *) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

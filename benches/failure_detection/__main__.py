@@ -8,15 +8,20 @@ steps:
   timing    rest              packets, CPU time and memory without faults
             tags, drain       time until a new attribute, or draining, reaches all nodes
             kill, hole, stop  time until all survivors report kill -9, a power loss, or a frozen process
+            deaf              the same for a node that sends, but receives nothing
             split             time until two halves are one cluster again
   accuracy  link, loss, busy  false reports with one broken link, 30 % packet loss, or busy cores
             pause             false reports if a process is frozen for 3 s
             blip, outage      reports if a node has no network for 0.5 s, or for 3 s
+  join                        time of a join with seeds after 200 replacements, in new clusters
+  cases                       faults of real networks, each in a small cluster of its own
   beam                        power loss among five Elixir nodes, next to `nodedown` of Erlang
+
+In `join` and in the cases that need seeds, the set-up gossip uses a seed. With --test, the cases are tests: Serf does
+not run, no result is saved, and the exit code is 1 if a case fails.
 """
 
 import argparse
-import ctypes.util
 import multiprocessing
 import os
 import resource
@@ -30,16 +35,25 @@ import plot
 import report
 import results
 import steps
+import suite
+from cases import CASES, faketime_library
 from cluster import Cluster, CommandError, NodeError, end_with_parent
-from network import NODES_MAX
+from network import NODES_MAX, neighbours_max, nftables
 from setups import ROOT, SETUPS
 
 # Progress of a set-up that has ended, so that the others do not wait for it.
 ENDED = 1000
+# A fixed list cannot follow new addresses.
+JOIN_SETUPS = ("gossip", "seed", "serf")
+# ARP entries of all cases together. Most of them are for absent hosts. scripts/tools.sh has the same number.
+CASES_NEIGHBOURS = 8192
 
 
 def main():
     options = parse_arguments()
+    if options.test:
+        prepare(options, {"cases"})
+        return 0 if suite.test(options) else 1
     succeeded = options.report or measure(options)
     if not options.results.exists():
         sys.exit(f"error: {options.results} has no results")
@@ -54,7 +68,10 @@ def main():
 def parse_arguments():
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
     parser = argparse.ArgumentParser(
-        prog="failure_detection", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="failure_detection",
+        description=__doc__,
+        epilog="\n".join(["cases:", *(f"  {name:22}{case.label}" for name, case in CASES.items())]),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
 
     def option(flag, default, text, **more):
@@ -64,9 +81,17 @@ def parse_arguments():
     def path(text):
         return Path(text).absolute()
 
-    step_names = [*steps.GROUPS, *steps.STEPS, "beam"]
+    all_steps = [*steps.GROUPS, "join", "cases", "beam"]
     setup_names = [name for name in SETUPS if name != "beam"]
-    option("--steps", [*steps.GROUPS, "beam"], "steps or groups", nargs="+", choices=step_names, metavar="STEP")
+    parser.add_argument(
+        "--steps",
+        help="steps or groups (default: all; with --cases, only the cases)",
+        nargs="+",
+        choices=[*all_steps, *steps.STEPS],
+        metavar="STEP",
+    )
+    parser.add_argument("--cases", help="cases (default: all)", nargs="+", choices=CASES, metavar="CASE")
+    parser.add_argument("--test", action="store_true", help="run the cases as tests")
     option("--nodes", [50, 100], "sizes of the clusters", nargs="+", type=int)
     option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=setup_names)
     option("--program", target / "release/cluster-host", "the daemon", type=path)
@@ -84,6 +109,9 @@ def parse_arguments():
     options = parser.parse_args()
     if not all(steps.NODES_MIN <= size <= NODES_MAX for size in options.nodes):
         parser.error(f"--nodes must be from {steps.NODES_MIN} to {NODES_MAX}")
+    options.steps = options.steps or (["cases"] if options.cases else all_steps)
+    if options.test:
+        options.setups = [name for name in options.setups if name != "serf"]
     return options
 
 
@@ -91,8 +119,22 @@ def measure(options):
     """Returns whether all steps ran."""
     names = {name for choice in options.steps for name in steps.GROUPS.get(choice, [choice])}
     chosen = [step for name, step in steps.STEPS.items() if name in names]
+    prepare(options, names)
+    outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
+    if "join" in names:
+        setups = [name for name in options.setups if name in JOIN_SETUPS]
+        outcomes += [run_together(options, setups, size, [steps.join]) for size in options.nodes]
+    if "cases" in names:
+        outcomes.append(suite.measure(options))
+    if "beam" in names:
+        outcomes.append(run_together(options, ["beam"], report.BEAM_NODES, [steps.beam]))
+    return all(outcomes)
+
+
+def prepare(options, step_names):
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    check_tools(options, has_clusters=bool(chosen), has_beam="beam" in names)
+    check_tools(options, step_names)
+    check_neighbour_table(options, step_names)
     if os.geteuid() != 0:
         os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -100,25 +142,40 @@ def measure(options):
     options.results.parent.mkdir(parents=True, exist_ok=True)
     options.run = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%S")
 
-    outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
-    if "beam" in names:
-        outcomes.append(run_together(options, ["beam"], report.BEAM_NODES, [steps.beam]))
-    return all(outcomes)
 
-
-def check_tools(options, has_clusters, has_beam):
+def check_tools(options, step_names):
+    has_clusters = step_names != {"beam"}
     fixes = {"ip": "install the package iproute2"}
     if has_clusters and "serf" in options.setups:
         fixes[options.serf] = "install the package serf"
     if has_clusters and options.setups != ["serf"]:
         fixes[options.program] = "run `make plugins`, or set --program"
-    if has_beam:
+    if "beam" in step_names:
         fixes |= {"mix": "install the package elixir", options.bundle: "run `make build`, or set --bundle"}
     for program, fix in fixes.items():
         if not shutil.which(program):
             sys.exit(f"error: cannot find {program}; {fix}")
-    if not ctypes.util.find_library("nftables"):
+    if "cases" in step_names and not faketime_library():
+        sys.exit("error: cannot find libfaketime; install the package libfaketime")
+    try:
+        nftables()
+    except OSError:
         sys.exit("error: cannot find libnftables; install the package nftables")
+
+
+def check_neighbour_table(options, step_names):
+    """With a full table, Linux would drop packets and repeat ARP requests, which would change the results."""
+    needed = CASES_NEIGHBOURS if "cases" in step_names else 0
+    if step_names - {"cases", "beam"}:
+        size = max(options.nodes)
+        addresses = size + (steps.REPLACEMENTS + steps.JOINS if "join" in step_names else 0)
+        needed = max(needed, len(options.setups) * size * addresses)
+    if (available := neighbours_max()) < needed:
+        settings = " ".join(f"net.ipv4.neigh.default.gc_thresh{number}={needed}" for number in (2, 3))
+        sys.exit(
+            f"error: the ARP table is too small: all namespaces share {available} entries, and need {needed}; "
+            f"run as root, outside of any container: sysctl -w {settings}"
+        )
 
 
 def run_together(options, setups, size, chosen):
@@ -153,13 +210,15 @@ class Barrier:
 
 def run_setup(options, name, size, chosen, barrier):
     end_with_parent()
-    log_path = options.results.with_name(f"{options.run}-{name}-{size}.log")
+    is_join = chosen == [steps.join]
+    setup = SETUPS["seed" if is_join and name == "gossip" else name]
+    log_path = options.results.with_name(f"{options.run}-{name}-{size}{'-join' if is_join else ''}.log")
     try:
         with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
-            cluster = Cluster(SETUPS[name](options, size, Path(directory)), log)
+            cluster = Cluster(setup(options, size, Path(directory)), log, barrier)
             try:
                 steps.form(cluster)
-                succeeded = [run_step(options, name, cluster, step, barrier) for step in chosen]
+                succeeded = [run_step(options, name, cluster, step) for step in chosen]
             finally:
                 cluster.close()
     except NodeError as error:
@@ -169,18 +228,17 @@ def run_setup(options, name, size, chosen, barrier):
     sys.exit(0 if all(succeeded) else 1)
 
 
-def run_step(options, name, cluster, step, barrier):
+def run_step(options, name, cluster, step):
     """Returns whether the step ran. A failed command does not prevent the later steps."""
     cluster.wait_until_complete(steps.RECOVERY_SECONDS_MAX)
-    barrier.wait(cluster)
+    cluster.wait_for_other_setups()
     cluster.begin_measurement()
     identity = dict(run=options.run, setup=name, nodes=len(cluster.nodes), step=step.__name__)
     try:
         for result in step(cluster, options):
             conditions = dict(missing_before=cluster.missing_before, lag=cluster.lag)
             line = results.append(options.results, identity | result | conditions)
-            cluster.log.write(line.encode() + b"\n")
-            cluster.log.flush()
+            cluster.note(line)
             sys.stderr.write(line + "\n")
     except CommandError as error:
         sys.stderr.write(f"error: {name}, step {step.__name__}: {error}\n")

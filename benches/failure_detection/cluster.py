@@ -11,7 +11,7 @@ from collections import defaultdict, namedtuple
 from contextlib import contextmanager
 from pathlib import Path
 
-from network import Network, address, libc
+from network import Network, libc
 
 PR_SET_PDEATHSIG = 1
 POLL_SECONDS = 0.1
@@ -54,16 +54,22 @@ def finish_command(process):
 class Cluster:
     """Nodes are numbers from 0. An event has the time at which its log line is read."""
 
-    def __init__(self, setup, log):
+    def __init__(self, setup, log, barrier=None):
         self.setup = setup
         self.log = log
+        self.barrier = barrier
         self.nodes = range(setup.size)
         self.network = Network(setup.size)
         if not setup.has_multicast:
-            self.network.block_multicast()
+            self.network.block("ip daddr 224.0.0.0/4")
         self.selector = selectors.DefaultSelector()
         self.processes = {}
+        self.homes = {}
+        # Nodes whose end is expected.
+        self.stopping = set()
         self.partial_lines = {}
+        # The node for the name of each current process. Events about other names are ignored.
+        self.names = {}
         # For each node, the other nodes that it shows as up.
         self.up = [set() for _ in self.nodes]
         self.begin_measurement()
@@ -78,19 +84,43 @@ class Cluster:
 
     def start(self, node):
         # A new home has no saved state of an earlier start.
-        home = tempfile.mkdtemp(dir=self.setup.directory)
+        self.homes[node] = tempfile.mkdtemp(dir=self.setup.directory)
+        self.up[node] = set()
+        self.resume(node)
+
+    def resume(self, node):
+        """Starts a node with the saved state of its last start."""
+        self.names = {self.setup.name(other).encode(): other for other in self.nodes}
+        home = self.homes[node]
         environment = dict(os.environ, HOME=home, XDG_STATE_HOME=home, LC_ALL="C.UTF-8")
+        environment |= self.setup.nodes[node].environment
         *services, command = self.setup.commands(node)
         with self.network.inside(node):
             self.processes[node] = [spawn(service, env=environment) for service in services]
             process = spawn(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.processes[node].append(process)
         self.partial_lines[node] = b""
-        self.up[node] = set()
         self.selector.register(process.stdout, selectors.EVENT_READ, node)
+
+    def stop(self, nodes, number):
+        """Sends a signal to the nodes, and waits until they have ended."""
+        self.stopping.update(nodes)
+        for node in nodes:
+            self.send_signal(node, number)
+        if not self.wait(COMMAND_SECONDS_MAX, lambda: not self.stopping):
+            raise NodeError(f"the nodes {sorted(self.stopping)} do not end after {number.name}; see {self.log.name}")
+
+    def move(self, node, new_address):
+        """Gives a stopped node a new address, and with it a new name."""
+        self.network.change_address(node, new_address)
+        del self.names[self.setup.name(node).encode()]
+        self.setup.nodes[node].host = self.setup.nodes[node].address = new_address
+        for members in self.up:
+            members.discard(node)
 
     def remove(self, node):
         self.send_signal(node, signal.SIGKILL)
+        self.stopping.discard(node)
         processes = self.processes.pop(node)
         for process in processes:
             process.wait()
@@ -142,15 +172,27 @@ class Cluster:
             self.lag = max(self.lag, max(0, woken - before - timeout) + now() - woken)
         return True
 
+    def wait_for_other_setups(self):
+        if self.barrier:
+            self.barrier.wait(self)
+
     def read(self, node, descriptor):
         data = os.read(descriptor, 65536)
+        if not data and node in self.stopping:
+            self.remove(node)
+            return
         if not data:
-            raise NodeError(f"the node {address(node)} has ended; see {self.log.name}")
+            raise NodeError(f"the node {self.setup.name(node)} has ended; see {self.log.name}")
         *lines, self.partial_lines[node] = (self.partial_lines[node] + data).split(b"\n")
         for line in lines:
-            self.log.write(b"%.3f %s %s\n" % (now(), address(node).encode(), line))
-            if match := self.setup.events.search(line):
-                self.handle_event(node, self.setup.kinds[match["kind"]], int(match["host"]) - 1)
+            self.log.write(b"%.3f %s %s\n" % (now(), self.setup.name(node).encode(), line))
+            if (match := self.setup.events.search(line)) and match["name"] in self.names:
+                self.handle_event(node, self.setup.kinds[match["kind"]], self.names[match["name"]])
+
+    def note(self, text):
+        """Adds a line to the log."""
+        self.log.write(b"%.3f %s\n" % (now(), text.encode()))
+        self.log.flush()
 
     def handle_event(self, observer, kind, subject):
         if observer == subject:

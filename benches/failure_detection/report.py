@@ -1,7 +1,9 @@
 """The goals, and the tables in Markdown that compare the results with them."""
 
+import math
 from dataclasses import dataclass
 
+from cases import CASES
 from results import format_figure
 
 MISSED = "**MISSED**"
@@ -28,15 +30,16 @@ class Row:
 
 ROWS = [
     Row("Power loss, until all survivors report it", "hole", "seconds", " s", ratio_max=0.2),
+    Row("A node that only sends, until all others report it", "deaf", "seconds", " s", ratio_max=0.7),
     Row("`kill -9`, until all survivors report it", "kill", "seconds", " s", ratio_max=0.2),
     Row("Frozen process, until all survivors report it", "stop", "seconds", " s", ratio_max=1),
     Row("Healing after a partition of {duration:g} s", "split", "seconds", " s", ratio_max=0.2),
+    Row("Join with seeds, after {replacements} replacements", "join", "seconds", " s", ratio_max=1),
     Row("New attribute, until all nodes report it", "tags", "seconds", " s", ratio_max=0.5, size=50),
     Row("Draining, compared with `serf tags`", "drain", "seconds", " s", ratio_max=0.5, size=50, serf_step="tags"),
     Row("Packets of the detector per node and second", "rest", "sent", ratio_max=1.5, setups=("list",)),
-    # Without the failure detector, a node received 157.
-    Row("All received packets per node and second", "rest", "received", value_max=15.7, size=100, setups=GOSSIP),
-    Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=1),
+    Row("All received packets per node and second", "rest", "received", ratio_max=2, setups=GOSSIP),
+    Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=0.5),
     Row("Resident memory per node", "rest", "resident_mib", " MiB", ratio_max=1),
     Row("False `down`: 30 % packet loss for {duration:g} s", "loss", "false_downs", value_max=0),
     Row("False `down`: one broken link for {duration:g} s", "link", "false_downs", value_max=0),
@@ -53,6 +56,8 @@ def render(results):
     parts = []
     for size in results.sizes():
         parts += [size_table(results, size), "\n".join(f"- {note}" for note in notes(results, size))]
+    if results.cases:
+        parts += [cases_table(results), "\n".join(f"- {note}" for note in case_notes(results))]
     if results.records("beam", BEAM_NODES, "beam"):
         parts.append(beam_table(results))
     return "\n\n".join(filter(None, parts))
@@ -75,6 +80,51 @@ def size_table(results, size):
             cells.append(cell(row, ours, theirs, has_goal, is_valid))
         lines.append([row.label.format(**records[0]), *cells, format_figure(theirs, row.unit), goal(row, has_goal)])
     return table([f"{size} nodes", *setups, "Serf", "Goal"], lines)
+
+
+def cases_table(results):
+    lines = []
+    worse_cases = set()
+    is_compared = False
+    for case in CASES.values():
+        theirs = results.cases.get((case.name, "serf"))
+        for setup in case.setups:
+            if not (ours := results.cases.get((case.name, setup))):
+                continue
+            is_compared |= theirs is not None
+            comparison = "–" if theirs is None else "yes" if is_worse(ours, theirs) else "no"
+            if comparison == "yes" and case.is_known_limit:
+                comparison = "yes, a known limit"
+            elif comparison == "yes":
+                worse_cases.add(case.name)
+            lines.append([case.label, setup, case_cell(ours), case_cell(theirs), comparison])
+    if is_compared:
+        count = f"{len(worse_cases)} {MISSED}" if worse_cases else "0"
+        lines.append(["Cases with a worse result than Serf's (goal: 0)", "", "", "", count])
+    return table(["Case: false `down` / missing pairs / report of a death", "Set-up", "Result", "Serf", "Worse"], lines)
+
+
+def is_worse(ours, theirs):
+    def faults(record):
+        seconds = math.inf if record["seconds"] is None else record["seconds"]
+        return record["false_downs"], record["missing"], seconds, bool(record["problems"])
+
+    return any(our > their for our, their in zip(faults(ours), faults(theirs)))
+
+
+def case_cell(record):
+    if record is None:
+        return "–"
+    seconds = "none" if record["seconds"] is None else f"{record['seconds']:.1f} s"
+    return f"{record['false_downs']} / {record['missing']} / {seconds}"
+
+
+def case_notes(results):
+    for (name, setup), record in sorted(results.cases.items()):
+        if record["problems"]:
+            yield f"{setup}, case `{name}`: {'; '.join(record['problems'])}."
+        if results.cases.get((name, "serf"), record)["run"] != record["run"]:
+            yield f"{setup}, case `{name}`: Serf was measured in another run."
 
 
 def beam_table(results):
@@ -109,6 +159,9 @@ def goal(row, has_goal=True):
 
 def is_valid_record(record):
     """A member that is already down cannot go down, and a partition that is not noticed needs no healing."""
+    # The step ends with the first join that does not finish, which the median would hide.
+    if record["step"] == "join" and record["seconds"] is None:
+        return False
     return record["missing_before"] == 0 and not (record["step"] == "split" and record["unaware"])
 
 
@@ -124,6 +177,8 @@ def notes(results, size):
             yield f"{where}: the cluster was not complete at the start."
         if step == "split" and records[0]["unaware"]:
             yield f"{where}: {records[0]['unaware']} nodes did not report the complete other half as down."
+        if step == "join" and records[-1]["seconds"] is None:
+            yield f"{where}: a join did not finish after {records[-1]['replaced']} replacements."
         if unfinished := sum(record.get("seconds", 0) is None for record in records):
             yield f"{where}: {unfinished} of {len(records)} runs did not finish in {records[0]['limit']} s."
         false_downs = sum(record.get("false_downs", 0) for record in records)

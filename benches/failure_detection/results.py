@@ -22,8 +22,13 @@ class Results:
 
     def __init__(self, path):
         self.steps = {}
+        # For each case and set-up: the latest record.
+        self.cases = {}
         for line in path.read_text().splitlines():
             record = json.loads(line)
+            if "case" in record:
+                self.cases[record["case"], record["setup"]] = record
+                continue
             records = self.steps.setdefault((record["setup"], record["nodes"], record["step"]), [])
             if records and records[0]["run"] != record["run"]:
                 records.clear()

@@ -5,22 +5,42 @@
 """
 
 import base64
+import http.client
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
+from contextlib import closing
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from network import ADDRESS_PATTERN, address
+from network import address
 
 ROOT = Path(__file__).resolve().parents[2]
 # Serf joins through the first nodes, so no fault affects them.
 SEEDS = 3
+NAME_PATTERN = rb"(?P<name>n\d+@\S+)"
+APPLICATION_PORT = 9000
+DETECTOR_PORT = 7950
+GOSSIP_PORT = 45892
+SERF_PORT = 7946
+API_SECONDS_MAX = 10
 
 
-def name(node):
-    return f"n@{address(node)}"
+@dataclass
+class Node:
+    """The settings in which the nodes of a set-up can differ."""
+
+    # The part of the name after `@`.
+    host: str
+    # The address at which the other nodes reach the node.
+    address: str
+    # Behind NAT: the port of the machine for each port of the program.
+    published_ports: dict[int, int] = field(default_factory=dict)
+    attribute: str | None = None
+    environment: dict[str, str] = field(default_factory=dict)
 
 
 class Setup:
@@ -34,6 +54,17 @@ class Setup:
         self.size = size
         self.directory = directory
         self.secret = base64.b64encode(os.urandom(32)).decode()
+        self.nodes = [Node(host=address(node), address=address(node)) for node in range(size)]
+        # Addresses without a machine, which are added to the list of nodes or seeds.
+        self.absent_hosts = []
+        # The remaining settings have no counterpart in Serf.
+        self.detector_options = list(options.detector_option)
+        self.advertises_ports = False
+        self.checks_application = False
+        self.holds_connections = False
+
+    def name(self, node):
+        return f"n{node}@{self.nodes[node].host}"
 
 
 class Serf(Setup):
@@ -41,13 +72,23 @@ class Serf(Setup):
 
     # Each death takes more than 10 s.
     deaths = 3
-    events = re.compile(rb"serf: EventMember(?P<kind>Join|Failed|Update): n@" + ADDRESS_PATTERN)
+    ports = (SERF_PORT,)
+    events = re.compile(rb"serf: EventMember(?P<kind>Join|Failed|Update): " + NAME_PATTERN)
     kinds = {b"Join": "up", b"Failed": "down", b"Update": "updated"}
 
     def commands(self, node):
-        agent = [self.options.serf, "agent", f"-node={name(node)}", f"-bind={address(node)}", f"-encrypt={self.secret}"]
-        seeds = [f"-retry-join={address(seed)}" for seed in range(min(node, SEEDS))]
-        return [[*agent, "-retry-interval=1s", *seeds]]
+        settings = self.nodes[node]
+        agent = [self.options.serf, "agent", f"-node={self.name(node)}", f"-encrypt={self.secret}"]
+        agent.append(f"-{'advertise' if settings.published_ports else 'bind'}={self.endpoint(node)}")
+        if settings.attribute:
+            agent.append(f"-tag=text={settings.attribute}")
+        seeds = [*map(self.endpoint, range(min(node, SEEDS))), *self.absent_hosts]
+        return [[*agent, "-retry-interval=1s", *(f"-retry-join={seed}" for seed in seeds)]]
+
+    def endpoint(self, node):
+        settings = self.nodes[node]
+        host = f"[{settings.address}]" if ":" in settings.address else settings.address
+        return f"{host}:{settings.published_ports.get(SERF_PORT, SERF_PORT)}"
 
     def set_attribute(self, _node, assignment):
         return [self.options.serf, "tags", "-set", assignment]
@@ -60,7 +101,8 @@ class Daemon(Setup):
     """`cluster-host` with one topology."""
 
     can_drain = True
-    events = re.compile(rb"\bnode (?P<kind>up|down|left|updated) .*?\bnode=n@" + ADDRESS_PATTERN)
+    ports = (DETECTOR_PORT, GOSSIP_PORT)
+    events = re.compile(rb"\bnode (?P<kind>up|down|left|updated) .*?\bnode=" + NAME_PATTERN)
     kinds = {b"up": "up", b"down": "down", b"left": "down", b"updated": "updated"}
     connect = '"none"'
 
@@ -72,11 +114,21 @@ class Daemon(Setup):
         return [[*run, "--listen", self.api(node), "--log-level", "info,cluster_host::controller::event_log=debug"]]
 
     def config(self, node):
-        lines = ["[node]", f'name = "{name(node)}"']
+        settings = self.nodes[node]
+        lines = ["[node]", f'name = "{self.name(node)}"']
+        if settings.attribute:
+            lines.append(f'attributes.text = "{settings.attribute}"')
+        if self.checks_application:
+            lines.append(f'check.tcp = "127.0.0.1:{APPLICATION_PORT}"')
         if not self.options.without_detector:
-            lines += ["[failure_detector]", f'secret = "{self.secret}"', *self.options.detector_option]
-        lines += ["[topologies.bench]", f'strategy = "{self.strategy}"', f"connect = {self.connect}"]
-        lines += ["[topologies.bench.config]", *self.strategy_options()]
+            lines += ["[failure_detector]", f'secret = "{self.secret}"', *self.detector_options]
+            if self.advertises_ports:
+                lines.append(f'advertise = "{settings.address}:{settings.published_ports[DETECTOR_PORT]}"')
+        # With this `dead_after`, only the failure detector can report a node during a case.
+        held = f'{{ tcp = {{ port = {APPLICATION_PORT}, hold = true, dead_after = "60s" }} }}'
+        connect = held if self.holds_connections else self.connect
+        lines += ["[topologies.bench]", f'strategy = "{self.strategy}"', f"connect = {connect}"]
+        lines += ["[topologies.bench.config]", *self.strategy_options(node)]
         return "\n".join(lines) + "\n"
 
     def api(self, node):
@@ -91,14 +143,39 @@ class Daemon(Setup):
     def list_members(self, node):
         return self.client(node, "members", "--json")
 
+    def liveness(self, observer, subject):
+        """Returns the result of the failure detector as `explain` shows it, or None."""
+        return json.loads(self.get(observer, f"/v1/members/{self.name(subject)}") or "{}").get("failure_detector")
+
+    def datagrams(self, node, result):
+        """Returns a counter of the failure detector."""
+        pattern = rf'^cluster_failure_detector_datagrams_total{{result="{result}"}} (\d+)'
+        return int(re.search(pattern, self.get(node, "/metrics"), re.MULTILINE)[1])
+
+    def get(self, node, path):
+        """Returns a response of the API, or None. The command line would need one process for each request."""
+        with closing(http.client.HTTPConnection("localhost")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(API_SECONDS_MAX)
+            try:
+                connection.sock.connect(self.api(node).removeprefix("unix:"))
+                connection.request("GET", path)
+                response = connection.getresponse()
+                return response.read().decode() if response.status == http.client.OK else None
+            except OSError:
+                return None
+
 
 class Gossip(Daemon):
     """Gossip by multicast."""
 
     strategy = "authenticated_gossip"
 
-    def strategy_options(self):
-        return [f'secret = "{self.secret}"', *self.options.gossip_option]
+    def strategy_options(self, node):
+        lines = [f'secret = "{self.secret}"', *self.options.gossip_option]
+        if self.advertises_ports:
+            lines.append(f"advertised_port = {self.nodes[node].published_ports[GOSSIP_PORT]}")
+        return lines
 
 
 class FixedList(Daemon):
@@ -106,8 +183,9 @@ class FixedList(Daemon):
 
     strategy = "epmd"
 
-    def strategy_options(self):
-        return [f"hosts = {json.dumps([name(node) for node in range(self.size)])}"]
+    def strategy_options(self, _node):
+        names = [*map(self.name, range(self.size)), *(f"absent@{host}" for host in self.absent_hosts)]
+        return [f"hosts = {json.dumps(names)}"]
 
 
 class Seed(Gossip):
@@ -115,18 +193,18 @@ class Seed(Gossip):
 
     has_multicast = False
 
-    def strategy_options(self):
-        return [*super().strategy_options(), f'unicast = ["{address(0)}"]']
+    def strategy_options(self, node):
+        return [*super().strategy_options(node), f"unicast = {json.dumps([address(0), *self.absent_hosts])}"]
 
 
 class Tcp(Gossip):
     """Gossip with the connector `tcp`. Each node has a service that keeps connections until the client closes them."""
 
-    connect = "{ tcp = { port = 9000 } }"
-    service = """
+    connect = f"{{ tcp = {{ port = {APPLICATION_PORT} }} }}"
+    service = f"""
 import asyncio
 loop = asyncio.new_event_loop()
-loop.run_until_complete(loop.create_server(asyncio.Protocol, "0.0.0.0", 9000, backlog=1024))
+loop.run_until_complete(loop.create_server(asyncio.Protocol, "0.0.0.0", {APPLICATION_PORT}, backlog=1024))
 loop.run_forever()
 """
 
@@ -137,7 +215,7 @@ loop.run_forever()
 class Beam(Setup):
     """Elixir nodes with the package, and the default `net_ticktime`."""
 
-    events = re.compile(rb"^event (?P<kind>node_up|node_down|nodedown) n@" + ADDRESS_PATTERN)
+    events = re.compile(rb"^event (?P<kind>node_up|node_down|nodedown) " + NAME_PATTERN)
     kinds = {b"node_up": "up", b"node_down": "down", b"nodedown": "nodedown"}
 
     def __init__(self, options, size, directory):
@@ -151,7 +229,7 @@ class Beam(Setup):
     def commands(self, node):
         # An epmd that Erlang starts would outlive the benchmark. Idle schedulers spin by default.
         flags = "-start_epmd false +sbwt none +sbwtdcpu none +sbwtdio none"
-        elixir = ["elixir", "--erl", flags, "--name", name(node), "--cookie", self.secret.encode().hex()]
+        elixir = ["elixir", "--erl", flags, "--name", self.name(node), "--cookie", self.secret.encode().hex()]
         switches = ["--without-detector"] if self.options.without_detector else []
         return [["epmd"], [*elixir, "-pa", self.modules, Path(__file__).with_name("node.exs"), *switches]]
 

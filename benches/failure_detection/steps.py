@@ -7,9 +7,11 @@ nodes that are alive, one for each observer.
 import math
 import os
 import random
+import signal
 import sys
 
 from cluster import CommandError, NodeError, finish_command, now, spawn
+from network import NODES_MAX, address
 from setups import SEEDS
 
 START_INTERVAL_SECONDS = 0.1
@@ -25,15 +27,26 @@ SHORT_FAULTS = 3
 # Reports that a fault causes can arrive after its end.
 AFTERMATH_SECONDS = 3
 SPINNERS_PER_CORE = 4
+REPLACEMENTS = 200
+# Serf needs seconds to leave, so several nodes are replaced at the same time.
+SIMULTANEOUS_REPLACEMENTS_MAX = 20
+JOINS = 9
+JOIN_SECONDS_MAX = 40
+# Linux sends three ARP requests, one in each second.
+ARP_FAILURE_SECONDS = 3
 
 
 def form(cluster):
-    for node in cluster.nodes:
-        cluster.start(node)
-        cluster.wait(START_INTERVAL_SECONDS)
+    start_all(cluster)
     if not cluster.wait_until_complete(RECOVERY_SECONDS_MAX):
         raise NodeError(f"the nodes form no cluster: {cluster.missing()} members are missing; see {cluster.log.name}")
     cluster.wait(SETTLE_SECONDS)
+
+
+def start_all(cluster):
+    for node in cluster.nodes:
+        cluster.start(node)
+        cluster.wait(START_INTERVAL_SECONDS)
 
 
 def rest(cluster, options):
@@ -55,6 +68,10 @@ def kill(cluster, _options):
 
 def hole(cluster, _options):
     return deaths(cluster, cluster.network.isolated)
+
+
+def deaf(cluster, _options):
+    return deaths(cluster, cluster.network.deaf)
 
 
 def stop(cluster, _options):
@@ -194,6 +211,52 @@ def split(cluster, options):
     )
 
 
+def join(cluster, _options):
+    return joins_after(cluster, REPLACEMENTS, JOINS)
+
+
+def joins_after(cluster, replacements, joins):
+    """Measures single joins after many replacements. Ends with the first join that does not finish."""
+    addresses = map(address, range(NODES_MAX, 2 * NODES_MAX))
+    replaced = deploy(cluster, replacements, addresses)
+    for index in range(joins):
+        seconds = replace(cluster, victims(cluster, 1), addresses) if replaced == replacements else None
+        yield dict(seconds=seconds, limit=JOIN_SECONDS_MAX, replacements=replacements, replaced=replaced + index)
+        if seconds is None:
+            return
+
+
+def deploy(cluster, count, addresses):
+    """Replaces nodes in turn, except the seeds. Returns the number of replacements before one did not finish."""
+    candidates = cluster.nodes[SEEDS:]
+    turns = [candidates[index % len(candidates)] for index in range(count)]
+    batch = min(SIMULTANEOUS_REPLACEMENTS_MAX, len(candidates), len(cluster.nodes) // 2)
+    for replaced in range(0, count, batch):
+        if replace(cluster, turns[replaced : replaced + batch], addresses) is None:
+            return replaced
+    # A real deployment takes so long that the ARP entries of departed addresses expire.
+    cluster.network.flush_arp_entries()
+    cluster.wait(ARP_FAILURE_SECONDS)
+    return count
+
+
+def replace(cluster, nodes, addresses):
+    """Stops nodes cleanly, and starts them at new addresses. Returns the seconds until the cluster is complete."""
+    earlier_downs = len(cluster.downs)
+    cluster.stop(nodes, signal.SIGINT)
+    cluster.downs[earlier_downs:] = [
+        down for down in cluster.downs[earlier_downs:] if down.subject not in nodes and down.observer not in nodes
+    ]
+    for node in nodes:
+        cluster.move(node, next(addresses))
+    # All set-ups have the same pace, so each one has the same time to remove departed nodes.
+    cluster.wait_for_other_setups()
+    began = now()
+    for node in nodes:
+        cluster.start(node)
+    return time_until(cluster, began, JOIN_SECONDS_MAX, lambda: cluster.missing() == 0)
+
+
 def beam(cluster, _options):
     victim = random.choice(cluster.nodes)
     events = [cluster.first_events[kind, victim] for kind in ("down", "nodedown")]
@@ -214,10 +277,10 @@ def time_until(cluster, began, limit, is_done):
 
 
 # In the order of a run. The steps after which Serf recovers slowly are last.
-ORDER = (rest, tags, drain, kill, hole, stop, link, pause, blip, outage, busy, loss, split)
+ORDER = (rest, tags, drain, kill, hole, deaf, stop, link, pause, blip, outage, busy, loss, split)
 STEPS = {step.__name__: step for step in ORDER}
 GROUPS = {
-    "timing": ["rest", "tags", "drain", "kill", "hole", "stop", "split"],
+    "timing": ["rest", "tags", "drain", "kill", "hole", "deaf", "stop", "split"],
     "accuracy": ["link", "pause", "blip", "outage", "busy", "loss"],
 }
 NODES_MIN = SEEDS + CHANGES
