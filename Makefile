@@ -76,7 +76,7 @@ lint: ## Check the format, the wording, Clippy, the documentation and the licenc
 .PHONY: test-long
 test-long: setup-test-all ## Run tests that take long, or need servers, a browser or other unusual tools
 	RUST_TEST_THREADS=4 scripts/test.sh rust:test-all ec2 publishable test-rebar3 \
-	    test-networks:namespaces,arp_table,ip,nft,python3,faketime
+	    test-networks:namespaces,ip,nft,python3,faketime
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real

@@ -10,15 +10,12 @@ export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$tools/usr/$librarie
 declare -A packages=(
     [curl]=curl [elixir]=elixir [erlang]='erlang-base erlang-crypto erlang-ssl' [ip]=iproute2 [jq]=jq [knotd]=knot
     [make]=make [minisign]=minisign [nft]=nftables [openssl]=openssl [python3]=python3
-    [faketime]='' [arp_table]='' [namespaces]='' [net_admin]='' [root]=''
+    [faketime]='' [namespaces]='' [net_admin]='' [root]=''
 )
-# All namespaces share one ARP table. benches/failure_detection needs this number of entries for its cases.
-arp_entries=8192
 
 # NEED: whether this machine has a tool or a permission.
 has() {
     case $1 in
-    arp_table) (($(ip ntable show name arp_cache | grep -oP 'thresh[23] \K\d+' | sort -n | head -1) + 0 >= arp_entries)) ;;
     faketime) compgen -G '/usr/lib*/faketime/libfaketimeMT.so.1' || compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' ;;
     erlang) erl -noshell -eval 'halt(case code:which(ssl) of non_existing -> 1; _ -> 0 end).' ;;
     namespaces) unshare --user --map-root-user --net --mount --pid --fork --mount-proc mount -t tmpfs tmpfs /run ;;
@@ -37,7 +34,6 @@ fix() {
         echo "start the container with --privileged, or allow user namespaces: sysctl kernel.unprivileged_userns_clone=1," \
             "on Ubuntu kernel.apparmor_restrict_unprivileged_userns=0"
         ;;
-    arp_table) echo "run as root, outside of any container: sysctl -w" net.ipv4.neigh.default.gc_thresh{2,3}="$arp_entries" ;;
     faketime) echo "install libfaketime (on Debian: apt-get install libfaketime)" ;;
     net_admin) echo "run the tests as root, in a container with --cap-add NET_ADMIN" ;;
     root) echo "run the tests as root" ;;

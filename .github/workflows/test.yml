@@ -21,15 +21,12 @@ jobs:
       matrix:
         set: [test, lint, test-long, test-real]
     runs-on: ubuntu-24.04
-    container: { image: "rust:1.95-bookworm", options: --privileged --init, volumes: ["/proc/1/ns:/runner-namespaces"] }
+    container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: ./.github/actions/debian
-      # `make test-networks` needs a larger ARP table. Only the namespace of the runner has these limits.
-      - if: matrix.set == 'test-long'
-        run: echo 8192 | nsenter --net=/runner-namespaces/net tee /proc/sys/net/ipv4/neigh/default/gc_thresh2 /proc/sys/net/ipv4/neigh/default/gc_thresh3
       - run: make ${{ matrix.set }} STRICT=1
 
   macos:

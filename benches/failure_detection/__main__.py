@@ -45,7 +45,7 @@ from setups import ROOT, SETUPS
 ENDED = 1000
 # A fixed list cannot follow new addresses.
 JOIN_SETUPS = ("gossip", "seed", "serf")
-# ARP entries of all cases together. Most of them are for absent hosts. scripts/tools.sh has the same number.
+# ARP entries of all cases together. Most of them are for absent hosts.
 CASES_NEIGHBOURS = 8192
 
 
@@ -165,7 +165,7 @@ def check_tools(options, step_names):
 
 def check_neighbour_table(options, step_names):
     """With a full table, Linux would drop packets and repeat ARP requests, which would change the results."""
-    needed = CASES_NEIGHBOURS if "cases" in step_names else 0
+    needed = CASES_NEIGHBOURS if "cases" in step_names and not options.test else 0
     if step_names - {"cases", "beam"}:
         size = max(options.nodes)
         addresses = size + (steps.REPLACEMENTS + steps.JOINS if "join" in step_names else 0)

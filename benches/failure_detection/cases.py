@@ -23,7 +23,6 @@ CLONE_NEWNS = 0x20000
 WARNING_SECONDS_MAX = 30
 # A join usually takes less than 1 s.
 JOIN_SECONDS_MAX = 10
-BURSTS_MAX = 4
 
 
 @dataclass(frozen=True)
@@ -38,6 +37,8 @@ class Case:
     is_test: bool = True
     # The guide describes the limit, so the case is not counted.
     is_known_limit: bool = False
+    # All namespaces share one ARP table, which has 1,024 entries by default. So such a test runs alone.
+    fills_arp_table: bool = False
 
 
 def case(label, **settings):
@@ -48,7 +49,7 @@ def case(label, **settings):
     return register
 
 
-@case("500 listed hosts do not exist", size=3)
+@case("500 listed hosts do not exist", size=3, fills_arp_table=True)
 def absent_hosts(trial):
     trial.setup.absent_hosts = [address(2 * NODES_MAX + index) for index in range(500)]
     trial.form()
@@ -102,9 +103,7 @@ def jitter(trial):
     trial.network.block("ip protocol udp")
     trial.form()
     if trial.has_daemons:
-        # A repeated handshake causes true duplicates. It happens only once for each pair, so one clean burst suffices.
-        has_clean_burst = any(duplicates_in_burst(trial) == 0 for _ in range(BURSTS_MAX))
-        trial.require(has_clean_burst, f"in each of {BURSTS_MAX} bursts, datagrams count as duplicates")
+        trial.require(duplicates_in_burst(trial) == 0, "datagrams count as duplicates")
     trial.death(trial.cluster.killed, "stopped")
 
 
@@ -258,7 +257,7 @@ def small_mtu(trial):
     trial.death()
 
 
-@case("80 nodes are replaced, at new addresses", size=10, setups=("seed",))
+@case("80 nodes are replaced, at new addresses", size=10, setups=("seed",), fills_arp_table=True)
 def deployments(trial):
     trial.form()
     for result in steps.joins_after(trial.cluster, replacements=80, joins=3):

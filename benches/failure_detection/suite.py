@@ -1,4 +1,4 @@
-"""Runs the cases, as tests or next to Serf. They mostly wait, so all run at the same time, each in its own process."""
+"""Runs the cases, as tests or next to Serf. They mostly wait, so they run at the same time, each in its own process."""
 
 import multiprocessing
 import sys
@@ -20,7 +20,9 @@ LOG_TAIL_LINES = 12
 def test(options):
     """Returns whether all cases have passed."""
     names = options.cases or [case.name for case in CASES.values() if case.is_test]
-    outcomes = run_all(options, names, print_outcome)
+    alone = [name for name in names if CASES[name].fills_arp_table]
+    groups = [[name for name in names if name not in alone], *([name] for name in alone)]
+    outcomes = [outcome for group in groups for outcome in run_all(options, group, print_outcome)]
     if not outcomes:
         sys.exit("error: none of these cases has one of these set-ups; remove --setups")
     # scripts/test.sh reads this line.

@@ -61,6 +61,8 @@ pub enum Rejection {
     Unreadable,
     /// The datagram has arrived before, or is older than the last 128 of its session.
     Duplicate,
+    /// The handshake has ended or is not known. Each copy of an initiation has a response, and the first one counts.
+    LateResponse,
     /// The session is not known, usually because the local daemon has restarted. The sender receives a reset.
     UnknownSession,
 }
@@ -278,11 +280,11 @@ impl Sessions {
     }
 
     fn handle_response(&mut self, id: u64, body: &[u8], now: Instant) -> Result<(), Rejection> {
-        let handshake = self.initiated.get_mut(&id).ok_or(Rejection::Duplicate)?;
+        let handshake = self.initiated.get_mut(&id).ok_or(Rejection::LateResponse)?;
         let [low, high, session @ ..]: [u8; 10] =
             read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
         let Handshake { to, key, state, waiting, .. } =
-            self.initiated.remove(&id).ok_or(Rejection::Duplicate)?;
+            self.initiated.remove(&id).ok_or(Rejection::LateResponse)?;
         self.initiated_to.remove(&to);
         let id = u64::from_le_bytes(session);
         let mut session = Session::new(key, state, u16::from_le_bytes([low, high]), Some(to))

@@ -33,7 +33,7 @@ const WIDENING: usize = 4;
 /// Number of times that a message to all members is sent. The digest repairs the remaining losses.
 const BROADCAST_COPIES: u8 = 3;
 /// Number of probes above which new members wait for their first one. Members that are expected to answer wait
-/// above twice as many. So the kernel searches at most 480 absent neighbours, and Linux has room for 1,024.
+/// above twice as many. So Linux searches about 300 or 600 absent neighbours at a time, and has room for 1,024.
 const PROBES_MAX: usize = 64;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
@@ -226,7 +226,8 @@ impl Detector {
         self.received_at = now;
         // A node that receives nothing still sends requests.
         let is_request = matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
-        let is_answer = matches!(body, Body::Ack { .. });
+        // A paused daemon answers many pings together, so only the first answer of a probe counts.
+        let is_answer = matches!(body, Body::Ack { .. }) && self.probes.contains_key(&sender);
         self.handle_body(sender, from, body, now);
         // An earlier start receives answers, and changes nothing.
         let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) else {
@@ -329,13 +330,13 @@ impl Detector {
                     self.handle_description(description, address, now);
                 }
             }
-            Body::PingRequest { target, address, round } => {
+            Body::PingRequest { target, address, transport, round } => {
                 let peer = self.peers.get(target);
                 let conclusion = peer.and_then(Peer::conclusion);
-                let known = peer.and_then(|peer| peer.route.address()).filter(|it| *it != address.address);
+                let known = peer.and_then(|peer| peer.route.address()).filter(|it| Some(*it) != address);
                 self.send(vec![from], Body::Nack { target, round, conclusion });
-                let known = known.map(|known| Endpoint { address: known, ..address });
-                self.ping(known.into_iter().chain([address]).collect(), Some(from));
+                let to = known.into_iter().chain(address).map(|address| Endpoint { address, transport });
+                self.ping(to.collect(), Some(from));
             }
             Body::Nack { target, round, conclusion } => {
                 let conclusion = conclusion.filter(|conclusion| self.applies(target, *conclusion));
@@ -482,10 +483,11 @@ impl Detector {
         let uses_tcp = probe.is_port_open() || (is_expected && self.uses_tcp());
         let by_tcp = uses_tcp.then_some(Endpoint::tcp(address));
         self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), None);
-        for transport in self.transports().iter().filter(|_| needs_witnesses) {
-            let to = witnesses.iter().map(|address| Endpoint { address: *address, transport: *transport });
-            let address = Endpoint { address, transport: *transport };
-            self.send(to.collect(), Body::PingRequest { target: id, address, round });
+        // Witnesses search no absent machines for others.
+        let address = is_expected.then_some(address);
+        for &transport in self.transports().iter().filter(|_| needs_witnesses) {
+            let to = witnesses.iter().map(|&address| Endpoint { address, transport });
+            self.send(to.collect(), Body::PingRequest { target: id, address, transport, round });
         }
     }
 

@@ -1,7 +1,9 @@
 //! Messages between failure detectors.
 
+use std::net::SocketAddr;
+
 use cluster_core::{Liveness, Node, NodeName};
-use cluster_datagram::Endpoint;
+use cluster_datagram::{Endpoint, Transport};
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -50,11 +52,11 @@ pub(crate) enum Body {
         description: Description,
         relay_to: Option<Endpoint>,
     },
-    /// Request to a witness to ping a suspect. The witness may not know the suspect, so it receives the
-    /// address. It uses the protocol of that address.
+    /// Request to a witness to ping a suspect, at the address that the witness knows, and at this one.
     PingRequest {
         target: NodeId,
-        address: Endpoint,
+        address: Option<SocketAddr>,
+        transport: Transport,
         round: u32,
     },
     /// Immediate reply of a witness, with its own opinion of the suspect.

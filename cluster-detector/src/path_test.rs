@@ -21,7 +21,7 @@ const SENDER: NodeId = NodeId(0);
 #[derive(Debug)]
 pub struct PathTest {
     local: NodeName,
-    local_address: SocketAddr,
+    local_address: Option<SocketAddr>,
     peers: BTreeMap<NodeName, (SocketAddr, Paths)>,
 }
 
@@ -41,7 +41,7 @@ impl PathTest {
     #[must_use]
     pub fn new(
         local: NodeName,
-        local_address: SocketAddr,
+        local_address: Option<SocketAddr>,
         peers: impl IntoIterator<Item = (NodeName, SocketAddr)>,
     ) -> Self {
         let peers = peers.into_iter().map(|(name, address)| (name, (address, Paths::default()))).collect();
@@ -63,9 +63,12 @@ impl PathTest {
                 add(*address, transport, Body::Ping { description: description.clone(), relay_to: None });
             }
             let target = NodeId::of(&self.local);
-            let local = Endpoint { address: self.local_address, transport };
             for by in TRANSPORTS.into_iter().filter(|_| !paths.inbound.contains(&transport)) {
-                add(*address, by, Body::PingRequest { target, address: local, round: 0 });
+                add(
+                    *address,
+                    by,
+                    Body::PingRequest { target, address: self.local_address, transport, round: 0 },
+                );
             }
         }
         messages

@@ -195,7 +195,7 @@ fn reports_a_node_whose_clock_is_ahead() {
     let lan = Lan::new();
     let _b = start_b(&lan, "");
     let _c = FutureNode::start(&lan);
-    setup(&lan, "").diagnose().check(&expect![[r#"
+    setup(&lan, "").diagnose().check_warned(&expect![[r#"
         warn clocks [lan] c@127.0.0.1 started N s in the future: its clock is ahead, or this one is behind
           fix: synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'
         no check failed, but there is a warning: clocks (lan): c@127.0.0.1 started N s in the future: its clock is ahead, or this one is behind; to fix it: synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'.

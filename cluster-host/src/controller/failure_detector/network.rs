@@ -74,7 +74,7 @@ impl Network {
                 handle(from, it);
                 DatagramResult::Accepted
             }),
-            Ok(None) => DatagramResult::Handshake,
+            Ok(None) | Err(Rejection::LateResponse) => DatagramResult::Handshake,
             Err(Rejection::Unreadable) => DatagramResult::Unreadable,
             Err(Rejection::Duplicate) => DatagramResult::Duplicate,
             Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,

@@ -1,10 +1,6 @@
 //! Runs a [`PathTest`] for `cluster-host doctor`.
 
-use std::{
-    collections::BTreeMap,
-    net::{Ipv4Addr, SocketAddr},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use cluster_core::{NodeName, Reason};
 use cluster_detector::{PathTest, Paths, PortState};
@@ -30,10 +26,8 @@ pub(crate) async fn test_paths(
     let port = sockets.address.port();
     let mut network = Network::new(sockets, cluster, port, None);
     network.sessions.set_secrets(&secrets);
-    let own = config
-        .advertise
-        .or_else(|| Some((local.host().parse::<std::net::IpAddr>().ok()?, config.port.get()).into()));
-    let own = own.unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, 0).into());
+    let named = local.host().parse().ok().map(|ip| SocketAddr::new(ip, config.port.get()));
+    let own = config.advertise.or(named);
     let mut test = PathTest::new(local.clone(), own, peers.clone());
     let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
     let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
