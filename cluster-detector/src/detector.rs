@@ -1,7 +1,7 @@
 //! State machine of the failure detector.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     net::SocketAddr,
     time::{Duration, Instant},
 };
@@ -10,8 +10,10 @@ use cluster_core::{Liveness, NodeName, Observation};
 use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
+    budget::Unprobed,
     digest::Digest,
     message::{Body, Conclusion, Description, Message, NodeId},
+    output::Output,
     peers::{Peer, Peers, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
@@ -32,9 +34,6 @@ const WITNESS_CANDIDATES: usize = 8;
 const WIDENING: usize = 4;
 /// Number of times that a message to all members is sent. The digest repairs the remaining losses.
 const BROADCAST_COPIES: u8 = 3;
-/// Number of probes above which new members wait for their first one. Members that are expected to answer wait
-/// above twice as many. So Linux searches about 300 or 600 absent neighbours at a time, and has room for 1,024.
-const PROBES_MAX: usize = 64;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
 /// One in so many pings of silent peers also uses TCP, so that a partition heals without UDP.
@@ -51,17 +50,6 @@ pub struct Options {
     pub seed: u64,
 }
 
-/// Work that a [`Detector`] requests.
-#[derive(Debug)]
-pub enum Output {
-    /// Send a message to each of these addresses.
-    Send(Vec<Endpoint>, Message),
-    /// Open a TCP connection, and pass the result to [`Detector::handle_port`]. A time-out is no result.
-    Connect(NodeId, SocketAddr),
-    /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
-    Observed(NodeName, Observation),
-}
-
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
 pub struct Detector {
@@ -71,9 +59,7 @@ pub struct Detector {
     version: u64,
     peers: Peers,
     probes: BTreeMap<NodeId, Probe>,
-    /// Peers that wait for their first probe, and those of them that are expected to answer.
-    unprobed: BTreeSet<NodeId>,
-    expected: BTreeSet<NodeId>,
+    unprobed: Unprobed,
     /// End of the time in which TCP is used too.
     tcp_until: Option<Instant>,
     /// Predecessor in the ring, and the time at which its heartbeat is late.
@@ -107,8 +93,7 @@ impl Detector {
             local,
             peers: Peers::default(),
             probes: BTreeMap::new(),
-            unprobed: BTreeSet::new(),
-            expected: BTreeSet::new(),
+            unprobed: Unprobed::default(),
             tcp_until: None,
             watched: None,
             received_digest: None,
@@ -192,8 +177,8 @@ impl Detector {
             self.probes.remove(&id);
             self.unprobed.insert(id);
         }
-        if is_expected && self.unprobed.remove(&id) {
-            self.expected.insert(id);
+        if is_expected {
+            self.unprobed.expect(id);
         }
         self.finish(now);
     }
@@ -211,8 +196,7 @@ impl Detector {
         let id = NodeId::of(name);
         self.peers.remove(id);
         self.probes.remove(&id);
-        self.unprobed.remove(&id);
-        self.expected.remove(&id);
+        self.unprobed.remove(id);
         self.finish(now);
     }
 
@@ -317,7 +301,8 @@ impl Detector {
                     && !description.node.has_left()
                     && self.peers.get(sender).is_some_and(|peer| peer.route.address() == Some(from.address));
                 if has_replaced || !self.is_superseded(&description) {
-                    self.handle_description(description, from, now);
+                    let has_failed = self.probes.get(&sender).is_some_and(Probe::is_suspicious);
+                    self.handle_description(description, from, has_failed, now);
                 }
             }
             Body::IndirectAck { description, address } => {
@@ -327,7 +312,7 @@ impl Detector {
                     if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
                         self.ping(vec![address], None);
                     }
-                    self.handle_description(description, address, now);
+                    self.handle_description(description, address, false, now);
                 }
             }
             Body::PingRequest { target, address, transport, round } => {
@@ -370,13 +355,19 @@ impl Detector {
         conclusion.liveness.is_dead() && self.peers.get(target).is_some_and(is_news)
     }
 
-    /// Handles an answer from an address.
-    fn handle_description(&mut self, description: Description, from: Endpoint, now: Instant) {
+    /// Handles an answer from an address. The address so far `has_failed` if the answer follows a search.
+    fn handle_description(
+        &mut self,
+        description: Description,
+        from: Endpoint,
+        has_failed: bool,
+        now: Instant,
+    ) {
         let id = NodeId::of(description.node.name());
         let Some(peer) = self.peers.get_mut(id) else { return };
-        let is_in_doubt = !peer.is_alive()
-            || description.node.incarnation().is_some_and(|it| Some(it) != peer.incarnation)
-            || self.probes.get(&id).is_some_and(Probe::is_suspicious);
+        let is_in_doubt = has_failed
+            || !peer.is_alive()
+            || description.node.incarnation().is_some_and(|it| Some(it) != peer.incarnation);
         let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
         self.ping(better.into_iter().map(Endpoint::udp).collect(), None);
         self.describe(description);
@@ -397,8 +388,7 @@ impl Detector {
     /// Ends the suspicion of a living peer.
     fn handle_answer(&mut self, id: NodeId, now: Instant) {
         self.probes.remove(&id);
-        self.unprobed.remove(&id);
-        self.expected.remove(&id);
+        self.unprobed.remove(id);
         if self.watched.is_some_and(|(watched, _)| watched == id) {
             self.watch(id, now);
         }
@@ -544,23 +534,13 @@ impl Detector {
                 predecessor.into_iter().for_each(|id| self.watch(id, now));
             }
         }
-        while let Some(id) = self.take_unprobed() {
+        while let Some(id) = self.unprobed.take(self.id, self.probes.len()) {
             self.start_probe(id);
         }
         if !self.probes.is_empty() || !self.broadcasts.is_empty() || self.has_revival {
             let due = now + self.round_time();
             self.round_at.get_or_insert(due);
         }
-    }
-
-    /// Returns the next peer for a first probe, if the budget allows one.
-    fn take_unprobed(&mut self) -> Option<NodeId> {
-        let queues = [(&mut self.expected, 2 * PROBES_MAX), (&mut self.unprobed, PROBES_MAX)];
-        queues.into_iter().filter(|(_, budget)| self.probes.len() < *budget).find_map(|(queue, _)| {
-            // Each node begins at its own position, so that nodes that start together ping different peers.
-            let id = around(queue, self.id).next()?;
-            queue.take(&id)
-        })
     }
 
     fn round_time(&self) -> Duration {

@@ -27,19 +27,22 @@
 //! [Lifeguard]: https://arxiv.org/abs/1707.00788
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
+mod budget;
 mod detector;
 mod digest;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod message;
+mod output;
 mod path_test;
 mod peers;
 mod probe;
 mod route;
 
 pub use self::{
-    detector::{Detector, Options, Output},
+    detector::{Detector, Options},
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
+    output::Output,
     path_test::{PathTest, Paths},
     probe::PortState,
     route::{Location, PORTS},

@@ -20,8 +20,10 @@ use crate::{
     time::{Now, later},
 };
 
-/// Longest time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
+/// Usual time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of searches in a long time to live.
+const SEARCHES_PER_TTL: u32 = 30;
 /// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait
 /// for `dials_max` or for its connector. After a longer wait, the address may belong to another node.
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -357,7 +359,7 @@ impl Topology {
         let reason = ReasonCode::Silent.because("no heartbeat arrived in time");
         let changes: Vec<_> =
             silent.into_iter().map(|(name, _)| NodeChange::because(name, reason.clone())).collect();
-        self.expiry_due = next.map(|next| next.min(later(now.instant, EXPIRY_INTERVAL)));
+        self.expiry_due = next.map(|next| next.min(self.next_search(now.instant).unwrap_or(next)));
         for change in &changes {
             if let Some(node) = self.nodes.get_mut(&change.node) {
                 node.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
@@ -418,7 +420,7 @@ impl Topology {
     /// later. Decide about the unconfirmed nodes again afterwards.
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
-        self.expiry_due = self.ttl.map(|ttl| later(now, ttl.min(EXPIRY_INTERVAL)));
+        self.expiry_due = self.next_search(now);
         for name in &self.unconfirmed {
             if let Some(node) = self.nodes.get_mut(name) {
                 node.skip(time);
@@ -429,7 +431,10 @@ impl Topology {
     /// Handles the time to live of a report.
     pub(super) fn set_ttl(&mut self, ttl: Option<Duration>, now: Instant) {
         self.ttl = ttl;
-        let due = ttl.map(|ttl| later(now, ttl.min(EXPIRY_INTERVAL)));
-        self.expiry_due = self.expiry_due.into_iter().chain(due).min();
+        self.expiry_due = self.expiry_due.into_iter().chain(self.next_search(now)).min();
+    }
+
+    fn next_search(&self, now: Instant) -> Option<Instant> {
+        self.ttl.map(|ttl| later(now, EXPIRY_INTERVAL.max(ttl / SEARCHES_PER_TTL).min(ttl)))
     }
 }

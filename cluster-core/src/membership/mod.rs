@@ -33,6 +33,7 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -518,7 +519,7 @@ impl Membership {
 
     /// Returns an address from which the heartbeats of a member arrive. See [`Node::with_source`].
     #[must_use]
-    pub fn heartbeat_source(&self, name: &NodeName) -> Option<std::net::IpAddr> {
+    pub fn heartbeat_source(&self, name: &NodeName) -> Option<IpAddr> {
         self.reports(name).find_map(|(_, reported)| reported.node().source())
     }
 

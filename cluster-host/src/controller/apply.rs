@@ -71,8 +71,9 @@ impl Controller {
 
     /// Passes all members to the failure detector, because their topologies may begin or cease to use it.
     fn watch_members(&mut self) {
+        let Some(detector) = &mut self.detector else { return };
         for (name, member) in &self.membership.snapshot().members {
-            self.watch(name, Some(member));
+            detector.set_member(name, Some(member), &self.membership);
         }
     }
 

@@ -24,7 +24,7 @@ mod restart;
 mod spec;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     pin::{Pin, pin},
     sync::Arc,
     time::Instant,
@@ -32,7 +32,7 @@ use std::{
 
 use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
 use cluster_core::{
-    Explanation, Health, Member, Membership, NodeName, Now,
+    Explanation, Health, Membership, NodeName, Now,
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
 };
 use cluster_sdk::{LocalNode, LocalReport, Operation, StopReason};
@@ -121,8 +121,6 @@ pub(crate) struct Controller {
     is_announced: bool,
     /// Whether the daemon was isolated when the events were last published.
     is_isolated: bool,
-    /// Members that were logged as not watched.
-    unwatched: BTreeSet<NodeName>,
     /// Number of starts of all instances.
     starts: u64,
 }
@@ -151,7 +149,6 @@ impl Controller {
             published_local: LocalNode::default(),
             is_announced: false,
             is_isolated: false,
-            unwatched: BTreeSet::new(),
             starts: 0,
         }
     }
@@ -509,30 +506,14 @@ impl Controller {
         let snapshot = self.membership.snapshot();
         for event in &events {
             event_log::log_event(event, &snapshot);
-            event.node.iter().for_each(|name| self.watch(name, event.member.as_deref()));
         }
-        if !snapshot.unwatched.iter().eq(&self.unwatched) {
-            let before = std::mem::replace(&mut self.unwatched, snapshot.unwatched.iter().cloned().collect());
-            for node in snapshot.unwatched.iter().filter(|name| !before.contains(*name)) {
-                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
-                // After a restart of the daemon, the first heartbeat has an address, and causes no event.
-                self.watch(node, snapshot.members.get(node).map(Arc::as_ref));
-            }
-        }
+        self.detector.iter_mut().for_each(|detector| detector.follow(&events, &snapshot, &self.membership));
         match (std::mem::replace(&mut self.is_isolated, snapshot.is_isolated), snapshot.is_isolated) {
             (false, true) => info!(help = ISOLATED_HELP, "daemon isolated"),
             (true, false) => info!("daemon no longer isolated"),
             _ => {}
         }
         self.events.publish(events, snapshot);
-    }
-
-    /// Passes a member to the failure detector. `None` means that it was removed.
-    fn watch(&mut self, name: &NodeName, member: Option<&Member>) {
-        if let Some(detector) = &mut self.detector {
-            let member = member.filter(|member| self.membership.is_watched(member));
-            detector.set_member(name, member, self.membership.heartbeat_source(name));
-        }
     }
 
     fn execute(&mut self, effect: Effect) {

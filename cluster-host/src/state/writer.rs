@@ -133,7 +133,8 @@ impl EventWriter {
 
     /// Continues without the disk if it has taken too long.
     pub(crate) fn handle_timeout(&self, now: Instant) {
-        if let Some(disk) = &self.disk {
+        // An update wakes the thread.
+        if let Some(disk) = self.disk.as_ref().filter(|_| self.poll_timeout().is_some_and(|due| due <= now)) {
             disk.shared.update(|queue, _| queue.handle_timeout(now));
         }
     }

@@ -8,12 +8,11 @@ mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use cluster_core::{Explanation, Member, NodeName, Observation, Reason};
+use cluster_core::{Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot};
 use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, PortState};
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{info, warn};
@@ -52,6 +51,8 @@ pub(crate) struct FailureDetector {
     refresh_at: Instant,
     /// Members that answered only by TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
+    /// Members that were logged as not watched.
+    unwatched: BTreeSet<NodeName>,
     has_secret_error: bool,
 }
 
@@ -83,6 +84,7 @@ impl FailureDetector {
             observations: Vec::new(),
             refresh_at: now.instant + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
+            unwatched: BTreeSet::new(),
             has_secret_error: false,
         })
     }
@@ -111,13 +113,28 @@ impl FailureDetector {
         self.flush();
     }
 
-    /// Follows a change of a member. `None` means that it was removed. Its heartbeats arrive from `source`.
-    pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, source: Option<IpAddr>) {
-        if let Some(member) = member.filter(|member| !member.is_self) {
+    /// Follows the events of the membership, and logs the members that are not watched.
+    pub(super) fn follow(&mut self, events: &[Event], snapshot: &Snapshot, membership: &Membership) {
+        for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
+            self.set_member(name, event.member.as_deref(), membership);
+        }
+        if !snapshot.unwatched.iter().eq(&self.unwatched) {
+            let before = std::mem::replace(&mut self.unwatched, snapshot.unwatched.iter().cloned().collect());
+            for node in snapshot.unwatched.iter().filter(|name| !before.contains(*name)) {
+                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
+                // After a restart of the daemon, the first heartbeat has an address, and causes no event.
+                self.set_member(node, snapshot.members.get(node).map(Arc::as_ref), membership);
+            }
+        }
+    }
+
+    /// Follows a change of a member. `None` means that it was removed.
+    pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
+        if let Some(member) = member.filter(|member| !member.is_self && membership.is_watched(member)) {
             if member.is_up() && member.evidence.answered && !self.hosts.contains(name) {
                 self.restored.insert(name.clone(), member.incarnation);
             }
-            self.hosts.set(member, source);
+            self.hosts.set(member, membership.heartbeat_source(name));
             self.locate(name);
         } else {
             self.hosts.remove(name);
