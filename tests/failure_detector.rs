@@ -105,14 +105,12 @@ fn a_node_with_another_secret_is_not_up_and_is_explained() {
         first.wait_for("the counter", || {
             first.client().get("/metrics").unwrap().body().lines().any(is_counted).then_some(())
         });
-        let (config, plugins) = (first.config_file(), plugins.path().display());
-        for (command, expected) in [
-            (format!("explain {}", nodes[1]), "has not answered the failure detector"),
-            (format!("doctor --config {} --plugins {plugins}", config.display()), "give it the same secret"),
-        ] {
-            let (_, text, _) = outcome(&first.cli(&command));
-            assert!(text.contains(expected), "{text}");
-        }
+        let (_, text, _) = outcome(&first.cli(&format!("explain {}", nodes[1])));
+        assert!(text.contains("has not answered the failure detector"), "{text}");
+        assert_eq!(
+            diagnose(lab, &first, &plugins),
+            ["fail: n2@10.77.0.2: its port is open, but the daemon does not answer"]
+        );
         wait_state(slice::from_ref(&first), &nodes[1], "discovered", "unanswered");
 
         // A list of secrets takes effect with a reload.
@@ -287,6 +285,7 @@ fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
         lab.filter(1, &format!("ip saddr {} tcp dport 7950 drop", lab.address(5)));
         lab.filter(3, "udp dport 7950 drop");
         lab.filter(4, "tcp dport 7950 drop");
+        lab.within(6, || std::fs::write("/proc/sys/net/ipv4/icmp_ratemask", "0").unwrap());
         lab.filter(6, "meta l4proto { tcp, udp } reject with icmp type port-unreachable");
         lab.filter(7, "drop");
         for node in &nodes[5..7] {
@@ -297,12 +296,12 @@ fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
             [
                 "pass: 1 of 8 members answer by UDP and TCP, in both directions",
                 "fail: n8@10.77.0.8: the daemon at its address belongs to other@10.77.0.8",
-                "warn: n9@10.77.0.9: its machine runs, but no daemon listens at the port",
+                "warn: n9@10.77.0.9: its machine runs, but its daemon does not listen",
                 "fail: n6@10.77.0.6: a firewall rejects the packets",
                 "fail: n7@10.77.0.7: its machine answers neither UDP nor TCP",
                 "fail: n3@10.77.0.3: UDP does not pass between it and this machine",
-                "fail: n4@10.77.0.4: TCP does not pass from this machine to it",
                 "fail: n5@10.77.0.5: TCP does not pass from it to this machine",
+                "fail: n4@10.77.0.4: TCP does not pass from this machine to it",
             ]
         );
         assert_eq!(hosts[0].view().events_of("node_down", &nodes[2]).count(), 0, "it answers by TCP");

@@ -10,7 +10,7 @@
 //!   119 7 "leaving"            109 LLLLLLLL NAME   the node is about to end
 //!   119 7 "request"            109 LLLLLLLL NAME   request for a page of the member list
 //!   119 4 "page"               109 LLLLLLLL NAME   page of the member list
-//!   119 9 "listening"          109 LLLLLLLL NAME   challenge or answer of a daemon that announces no node
+//!   119 9 "listening"          109 LLLLLLLL NAME   start, challenge or answer of a daemon without a node
 //!
 //!   119 7 "cluster"            109 LLLLLLLL TEXT   name of the cluster; absent: that of the receiver
 //!   119 11 "incarnation"       109 00000008 U64    grows with each restart of the node; big-endian
@@ -67,7 +67,7 @@ pub(crate) enum Content<'a> {
     Heartbeat(Heartbeat),
     /// Copy of a heartbeat that libcluster reads.
     ForLibcluster,
-    /// The sender only receives. The header of the datagram has a challenge or an answer.
+    /// The sender announces no node. Only the header of the datagram has an effect.
     Listening,
     /// Leave message of the sender.
     Leave,

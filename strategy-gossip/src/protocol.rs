@@ -91,6 +91,8 @@ pub struct Protocol {
     advertised_port: NonZeroU16,
     /// Whether the local node has seeds. Then it uses unicast for all daemons.
     has_seeds: bool,
+    /// Whether the daemon has sent [`Content::Listening`] to all.
+    has_listened: bool,
     destinations: Destinations,
     schedule: Schedule,
     /// Current request for the member list.
@@ -121,6 +123,7 @@ impl Protocol {
             port: config.port,
             advertised_port: config.advertised_port.unwrap_or(config.port),
             has_seeds: !config.unicast.is_empty(),
+            has_listened: false,
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
             fetch: None,
@@ -133,7 +136,7 @@ impl Protocol {
         }
     }
 
-    /// Replaces the local node. If it has no name, or is not part of the cluster, nothing is sent. A node
+    /// Replaces the local node. If it has no name, or is not part of the cluster, it is not announced. A node
     /// that stops being part of the cluster sends no leave message, because it may return with the same
     /// incarnation.
     ///
@@ -403,15 +406,26 @@ impl Protocol {
     pub fn poll_transmit(&mut self, now: Now) -> Vec<Transmit> {
         let mut transmits = Vec::new();
         while let Some((to, header)) = self.neighbours.poll_transmit(now.instant) {
-            transmits.extend(self.reply(to, header));
+            transmits.extend(self.greeting(Recipients::Daemon(to), header));
         }
         if !self.is_announced() {
+            // Heartbeats can be rare. The challenges of all daemons are sooner, and contain their heartbeats.
+            if self.protection.as_ref().is_some_and(Protection::is_authenticated)
+                && !self.has_seeds
+                && !std::mem::replace(&mut self.has_listened, true)
+            {
+                let header = self.neighbours.next_header();
+                transmits.extend(self.greeting(Recipients::Configured(Vec::new()), header));
+            }
             return transmits;
         }
         let mut messages = Vec::new();
+        // While heartbeats are rare, each member has a daemon. Only a new node may need the copy for libcluster.
+        let has_copy = !self.is_rare() || self.schedule.is_requested();
         if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
             let learned = self.destinations.for_heartbeat(now.instant);
-            messages.extend([(self.heartbeat(), learned), (Content::ForLibcluster, Vec::new())]);
+            messages.push((self.heartbeat(), learned));
+            messages.extend(has_copy.then(|| (Content::ForLibcluster, Vec::new())));
         }
         messages.extend(self.poll_request(now.instant));
         for (to, source, after) in std::mem::take(&mut self.requested_pages) {
@@ -437,14 +451,14 @@ impl Protocol {
         self.record.clone().map_or(Content::Listening, heartbeat)
     }
 
-    /// Returns a challenge or an answer.
-    fn reply(&self, to: ReplyTo, header: Header) -> Option<Transmit> {
+    /// Returns a heartbeat with a header. Unlike other messages, it needs no name of the local node.
+    fn greeting(&self, to: Recipients, header: Header) -> Option<Transmit> {
         let sender = self.local.name.clone().or_else(|| NAMELESS.parse().ok())?;
         let (cluster, incarnation) =
             (Some(Cow::Borrowed(&*self.local.cluster)), Some(self.local.incarnation));
         let message = Message { sender, cluster, incarnation, content: self.heartbeat() };
         let datagram = self.protection.as_ref()?.seal(&message, Stamp::Header(header));
-        Some(Transmit { datagram, to: Recipients::Daemon(to) })
+        Some(Transmit { datagram, to })
     }
 
     fn seal(&mut self, now: Now, content: Content<'_>, learned: Vec<SocketAddrV4>) -> Option<Transmit> {

@@ -1,12 +1,15 @@
 //! The web page of an operator who opens it after something has gone wrong.
 
-use std::{fs, net::TcpListener};
+use std::{
+    fs,
+    net::{TcpListener, UdpSocket},
+};
 
 use test_support::write_file;
 
 use super::{WebHost, driver::Browser};
 use crate::{
-    host::{BASIC, Plugins, private_directory},
+    host::{BASIC, GOSSIP, Plugins, private_directory},
     lab,
 };
 
@@ -46,5 +49,30 @@ fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
         browser.wait_text("#summary", "Topology cache is starting");
         browser.wait_text("#events li", "running");
         assert_eq!(browser.errors(), [""; 0]);
+    });
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_page_shows_a_member_that_the_failure_detector_does_not_watch() {
+    lab::run(0, |_| {
+        let config = "[node]\nname = \"a@127.0.0.1\"\n[failure_detector]\nsecret = \"s\"\n[topologies.lan]\n\
+                      strategy = \"gossip\"\nconnect = \"none\"\n\
+                      config = { multicast_if = \"127.0.0.1\", heartbeat_timeout = \"1h\" }\n";
+        let plugins = Plugins::with(&[GOSSIP]);
+        let web_host = WebHost::start(&plugins, config.to_owned());
+        let (socket, heartbeat) =
+            (UdpSocket::bind("127.0.0.1:0").unwrap(), crate::gossip_wire::heartbeat("b@127.0.0.2"));
+        web_host.host.wait_for("the warning", || {
+            socket.send_to(&heartbeat, ("127.0.0.1", lab::GOSSIP_PORT)).unwrap();
+            web_host.host.log().contains("node not watched").then_some(())
+        });
+
+        let browser = Browser::start();
+        browser.open(&web_host.address());
+        browser.wait_text("#summary", "Not watched by the failure detector: b@127.0.0.2");
+        browser.click("[aria-label='Members of lan'] .tile");
+        browser.wait_text("#drawer-body", "unanswered");
+        browser.wait_text("#drawer-body", "127.0.0.2:7950");
     });
 }

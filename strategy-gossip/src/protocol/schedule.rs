@@ -62,6 +62,10 @@ impl Schedule {
         self.requested_at = Some(self.requested_at.map_or(at, |before| before.min(at)));
     }
 
+    pub(super) fn is_requested(&self) -> bool {
+        self.requested_at.is_some()
+    }
+
     /// Returns when the next heartbeat is due.
     pub(super) fn poll_timeout(&self) -> Instant {
         let requested = self.requested_at.map(|at| at.max(self.requested_from));

@@ -232,9 +232,10 @@ fn invalid_datagrams_change_nothing() {
 }
 
 #[test]
-fn a_daemon_without_a_name_proves_others_and_is_no_member() {
+fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
     let (mut member, mut observer) = (named("a@db.example", 1, "s"), named("", 2, "s"));
     let now = now();
+    assert_eq!(member.poll_transmit(now).len(), 2, "a heartbeat from before the start of the observer");
     exchange([&mut member, &mut observer], now);
     assert!(member.poll_changes(now.instant).is_none());
     assert_eq!(

@@ -334,10 +334,13 @@ fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     let heartbeats_per_minute = |cluster: &mut Cluster| {
         let before = cluster.sent();
         cluster.run_for(seconds(60));
-        (cluster.sent() - before) / 2
+        cluster.sent() - before
     };
     cluster.run_for(seconds(30));
-    assert!((20..40).contains(&heartbeats_per_minute(&mut cluster)), "one in two seconds");
+    assert!(
+        (20..40).contains(&heartbeats_per_minute(&mut cluster)),
+        "one in two seconds, without a copy for libcluster"
+    );
     // A node with libcluster does not answer, so it is down after the usual time-out.
     for _ in 0..5 {
         invent(&mut cluster, Ipv4Addr::new(10, 9, 9, 9), "libcluster@h");

@@ -44,6 +44,13 @@ pub(super) async fn check(
     let mut groups: BTreeMap<(Option<Cause>, bool), Vec<&str>> = BTreeMap::new();
     for (name, known) in explanations {
         let cause = match results.get(name) {
+            // The members share a machine, and another one has the first port.
+            Some((Paths { other_node: Some(other), .. }, _))
+                if (other == local || explanations.contains_key(other))
+                    && known.failure_detector != Some(Liveness::Alive) =>
+            {
+                Some(Cause::NoListener)
+            }
             Some((paths, port)) => cause(paths, *port, known.failure_detector),
             None if known.failure_detector.is_some() => Some(Cause::NoAddress),
             None => continue,
@@ -106,7 +113,7 @@ impl Cause {
                 "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`".to_owned(),
             ),
             Self::NoListener => (
-                "its machine runs, but no daemon listens at the port".to_owned(),
+                "its machine runs, but its daemon does not listen".to_owned(),
                 format!(
                     "start its daemon with [failure_detector] and port {port}; behind NAT, set `advertise`; for nodes \
                      without a daemon, set `failure_detector = false` in the topology"
