@@ -71,8 +71,7 @@ fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
         let plugins = Plugins::with(&[EPMD]);
         let nodes = ["a@localhost", "b@localhost", "c@localhost", "d@localhost"].map(str::to_owned);
         let hosts = nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
-        wait_liveness(&hosts[1..], &nodes[0], "alive");
-        nodes[1..].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));
+        hosts.iter().for_each(|host| host.wait_up(&nodes));
         hosts[3].signal(Signal::STOP);
         wait_state(&hosts[..3], &nodes[3], "down", "frozen");
         hosts[3].signal(Signal::CONT);
@@ -334,5 +333,30 @@ fn gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
         first.wait_for("the log", || {
             first.log().contains("node not watched by the failure detector").then_some(())
         });
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up() {
+    lab::run(3, |lab| {
+        let plugins = Plugins::with(&[EPMD]);
+        let machines = [1, 1, 2, 2, 2, 3];
+        let nodes =
+            Vec::from_iter(machines.iter().zip(1..).map(|(at, n)| format!("n{n}@{}", lab.address(*at))));
+        lab.all().for_each(|machine| lab.filter(machine, "meta l4proto udp drop"));
+        lab.filter(3, "meta l4proto udp drop\ntcp dport 7950 drop");
+        let hosts: Vec<_> = machines
+            .iter()
+            .zip(&nodes)
+            .map(|(at, node)| start(lab, *at, &plugins, (node, &nodes), SECRET))
+            .collect();
+        hosts[5].wait_up(&nodes);
+        for host in &hosts[..5] {
+            nodes[..5].iter().for_each(|node| wait_state(slice::from_ref(host), node, "up", ""));
+            host.wait_for("the warning", || host.log().contains("node answers only by TCP").then_some(()));
+            let view = host.view();
+            assert_eq!((view.count("node_down"), view.state(&nodes[5])), (0, Some("discovered")), "{view}");
+        }
     });
 }

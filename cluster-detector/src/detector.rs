@@ -13,6 +13,7 @@ use crate::{
     budget::Unprobed,
     digest::Digest,
     message::{Body, Conclusion, Description, Message, NodeId},
+    options::Options,
     output::Output,
     peers::{Peer, Peers, around},
     probe::{PortState, Probe, ROUNDS},
@@ -38,17 +39,6 @@ const BROADCAST_COPIES: u8 = 3;
 const TCP_PERIOD: Duration = Duration::from_secs(10);
 /// One in so many pings of silent peers also uses TCP, so that a partition heals without UDP.
 const SILENT_TCP_RARITY: u8 = 8;
-
-/// Settings of a [`Detector`].
-#[derive(Debug, Clone, Copy)]
-pub struct Options {
-    /// Time from a late heartbeat to the conclusion. A network outage that is shorter causes no conclusion.
-    pub timeout: Duration,
-    /// First of the [`PORTS`](crate::PORTS) ports at which daemons receive.
-    pub port: u16,
-    /// Seed for the choice of witnesses.
-    pub seed: u64,
-}
 
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -208,11 +198,16 @@ impl Detector {
             return;
         }
         self.received_at = now;
-        // A node that receives nothing still sends requests.
-        let is_request = matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
+        // A node that cannot be reached still sends requests, and opens connections.
+        let is_inbound =
+            self.peers.get(sender).is_some_and(|it| it.route.is_inbound(from, self.options.port));
+        let is_proof = !is_inbound && !matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
         // A paused daemon answers many pings together, so only the first answer of a probe counts.
         let is_answer = matches!(body, Body::Ack { .. }) && self.probes.contains_key(&sender);
-        self.handle_body(sender, from, body, now);
+        match body {
+            Body::Ack { description, .. } if is_inbound => self.update_description(description),
+            body => self.handle_body(sender, from, body, now),
+        }
         // An earlier start receives answers, and changes nothing.
         let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) else {
             return self.finish(now);
@@ -222,12 +217,12 @@ impl Detector {
             self.tcp_until = Some(now + TCP_PERIOD);
         }
         let is_current = peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation);
-        if is_candidate || (!is_current && !self.probes.contains_key(&sender)) {
+        if is_candidate || (!is_current && !is_inbound && !self.probes.contains_key(&sender)) {
             self.ping(vec![from], None);
         }
         if !is_current {
             self.start_probe(sender);
-        } else if !is_request {
+        } else if is_proof {
             self.handle_answer(sender, now);
         }
         if is_current && self.watched.is_some_and(|(watched, _)| watched == sender) {
@@ -283,11 +278,8 @@ impl Detector {
             Body::Heartbeat => {}
             Body::Ping { description, relay_to } => {
                 self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
-                // Only an ack shows that a start lives. After a restart of its daemon, the ping has the news.
-                let is_known =
-                    |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
-                if self.peers.get(sender).is_some_and(is_known) {
-                    self.describe(description);
+                if NodeId::of(description.node.name()) == sender {
+                    self.update_description(description);
                 }
             }
             Body::Ack { description, relay_to } => {
@@ -372,6 +364,14 @@ impl Detector {
         self.ping(better.into_iter().map(Endpoint::udp).collect(), None);
         self.describe(description);
         self.handle_answer(id, now);
+    }
+
+    /// Handles a description without an answer. Only an answer shows that another start lives.
+    fn update_description(&mut self, description: Description) {
+        let is_known = |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
+        if self.peers.get(NodeId::of(description.node.name())).is_some_and(is_known) {
+            self.describe(description);
+        }
     }
 
     /// Sets the description of a living node.
@@ -465,13 +465,15 @@ impl Detector {
             return;
         }
         let needs_witnesses = probe.needs_witnesses(is_expected);
+        let uses_tcp =
+            probe.is_port_open() || (self.tcp_until.is_some() && (is_expected || probe.has_port()));
+        let by_tcp = destinations.iter().take(if probe.searches_by_tcp() { usize::MAX } else { 1 });
+        let by_tcp: Vec<_> = by_tcp.filter(|_| uses_tcp).copied().map(Endpoint::tcp).collect();
         if needs_witnesses && witnesses.is_empty() && peer.is_alive() {
             // In a cluster of two, further direct pings replace the witnesses.
             destinations.extend([address; WITNESSES]);
             probe.handle_witness(round);
         }
-        let uses_tcp = probe.is_port_open() || (is_expected && self.uses_tcp());
-        let by_tcp = uses_tcp.then_some(Endpoint::tcp(address));
         self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), None);
         // Witnesses search no absent machines for others.
         let address = is_expected.then_some(address);

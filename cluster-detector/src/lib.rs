@@ -33,6 +33,7 @@ mod digest;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod message;
+mod options;
 mod output;
 mod path_test;
 mod peers;
@@ -40,8 +41,9 @@ mod probe;
 mod route;
 
 pub use self::{
-    detector::{Detector, Options},
+    detector::Detector,
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
+    options::Options,
     output::Output,
     path_test::{PathTest, Paths},
     probe::PortState,

@@ -107,7 +107,7 @@ impl Probe {
 
     pub(crate) fn search(&self, is_alive: bool) -> Search {
         match self.port {
-            Some(_) if !is_alive => Search::Ports { round: self.round },
+            Some(_) => Search::Ports { round: self.round },
             _ if !is_alive || self.is_suspicious() => Search::Addresses,
             _ => Search::None,
         }
@@ -123,6 +123,16 @@ impl Probe {
     pub(crate) fn needs_connection(&self, is_expected: bool) -> bool {
         let is_urgent = is_expected && self.port.is_none() && (DIRECT_ROUNDS..ROUNDS).contains(&self.round);
         !self.is_port_open() && self.hearsay.is_none() && (is_urgent || self.is_sparse_round())
+    }
+
+    /// Whether the machine has accepted or refused a connection.
+    pub(crate) fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
+    /// Whether pings by TCP go to all destinations of the search, which UDP has tried by then.
+    pub(crate) fn searches_by_tcp(&self) -> bool {
+        self.has_port() && (ROUNDS / 2..ROUNDS).contains(&self.round)
     }
 
     pub(crate) fn is_port_open(&self) -> bool {

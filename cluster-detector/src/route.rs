@@ -91,6 +91,13 @@ impl Route {
             && self.is_as_good(from.address, first_port)
     }
 
+    /// Whether a source is a TCP connection that the peer has opened. It does not show that the peer can be reached.
+    pub(crate) fn is_inbound(&self, from: Endpoint, first_port: u16) -> bool {
+        from.transport == Transport::Tcp
+            && self.address != Some(from.address)
+            && self.rank(from.address, first_port) == Rank::Other
+    }
+
     /// Handles the source of an answer. If the address so far `is_in_doubt`, a worse one replaces it too. If the
     /// new address is not the peer's own, returns better ones to try.
     pub(crate) fn handle_answer(
@@ -100,9 +107,7 @@ impl Route {
         first_port: u16,
     ) -> Vec<SocketAddr> {
         let is_other = self.rank(from.address, first_port) == Rank::Other;
-        // No daemon listens at the source port of an accepted connection.
-        let is_usable = !(is_other && from.transport == Transport::Tcp)
-            && (is_in_doubt || self.is_as_good(from.address, first_port));
+        let is_usable = is_in_doubt || self.is_as_good(from.address, first_port);
         if !is_usable || self.address.replace(from.address) == self.address || !is_other {
             return Vec::new();
         }

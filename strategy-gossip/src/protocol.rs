@@ -180,6 +180,10 @@ impl Protocol {
         self.peers.interval(self.is_rare())
     }
 
+    fn is_authenticated(&self) -> bool {
+        self.protection.as_ref().is_some_and(Protection::is_authenticated)
+    }
+
     fn is_rare(&self) -> bool {
         self.local.monitored && self.schedule.is_settled()
     }
@@ -274,6 +278,10 @@ impl Protocol {
         let (Message { sender, incarnation, content, .. }, from) = (message, *source.ip());
         let update = match content {
             Content::Heartbeat(heartbeat) => {
+                // A fresh heartbeat is not late, even if a wrong clock has made its incarnation an earlier one.
+                if self.is_authenticated() && incarnation.is_some() {
+                    self.peers.forget_leave(sender);
+                }
                 let update = self.peers.handle_heartbeat(now, from, *incarnation, heartbeat);
                 if matches!(update, PeerUpdate::New | PeerUpdate::Changed | PeerUpdate::Renewed) {
                     let interval = heartbeat.interval.unwrap_or_default();
@@ -367,7 +375,8 @@ impl Protocol {
         for (record, heartbeat) in page.nodes.iter().zip(&page.heartbeats) {
             let Ok(node) = record.to_node() else { return };
             if self.local.name.as_ref() != Some(node.name()) {
-                self.peers.handle_listed(now, &node, *heartbeat);
+                let can_prove = self.local.monitored || self.is_authenticated();
+                self.peers.handle_listed(now, &node, *heartbeat, can_prove && node.incarnation().is_some());
                 let is_daemon = node.incarnation().is_some() && self.peers.is_allowed(node.name());
                 if is_daemon && self.learn((heartbeat.from, heartbeat.port), heartbeat.interval, now) {
                     self.schedule.request(now);
@@ -410,9 +419,7 @@ impl Protocol {
         }
         if !self.is_announced() {
             // Heartbeats can be rare. The challenges of all daemons are sooner, and contain their heartbeats.
-            if self.protection.as_ref().is_some_and(Protection::is_authenticated)
-                && !self.has_seeds
-                && !std::mem::replace(&mut self.has_listened, true)
+            if self.is_authenticated() && !self.has_seeds && !std::mem::replace(&mut self.has_listened, true)
             {
                 let header = self.neighbours.next_header();
                 transmits.extend(self.greeting(Recipients::Configured(Vec::new()), header));

@@ -81,8 +81,10 @@ impl Record {
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
         let current = heartbeat.filter(|_| has_changed || self.heartbeat == self.description);
+        // The last heartbeat of a dead start does not keep out an earlier one that answers (rule 8).
+        let is_dead = matches!(self.last, LastResult::Dead { .. }) && !has_changed;
         match (self.answer.clone(), current) {
-            (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() => {
+            (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() && !is_dead => {
                 self.adopt(heartbeat.clone());
             }
             // A daemon that has just restarted does not know the incarnation of its node yet.

@@ -38,7 +38,7 @@ pub struct FailureDetectorConfig {
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
     /// Time for which a node may be unreachable before it is `down`. A longer time rides out longer network
-    /// outages, and delays each report by as much. Keep it above twice the round-trip time. A paused process
+    /// outages, and delays each report by as much. Keep it above three times the round-trip time. A paused process
     /// has 4 s more.
     pub timeout: ConfigDuration,
     /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so

@@ -214,7 +214,16 @@ impl Peers {
 
     /// Handles a node in the member list of another daemon. Only a new name is added: a node that is silent
     /// here must return with its own heartbeat, or a broken link would make it flap.
-    pub(super) fn handle_listed(&mut self, now: Instant, node: &Node, heartbeat: LastHeartbeat) {
+    ///
+    /// The node may have died since its last heartbeat. If it `needs_proof`, it is not ready until its own
+    /// heartbeat or its answer to the failure detector arrives.
+    pub(super) fn handle_listed(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        heartbeat: LastHeartbeat,
+        needs_proof: bool,
+    ) {
         let (name, incarnation) = (node.name(), node.incarnation());
         let Some(received_at) = now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name)) else {
             return;
@@ -225,8 +234,9 @@ impl Peers {
             return;
         }
         let latest = incarnation.map(|incarnation| Latest { incarnation, has_left: false, at: received_at });
+        let node = reported(node, incarnation, heartbeat.from, &self.allow);
         self.put(Peer {
-            node: reported(node, incarnation, heartbeat.from, &self.allow),
+            node: if needs_proof { node.with_not_ready() } else { node },
             incarnation,
             latest,
             record_hash: None,
@@ -310,6 +320,13 @@ impl Peers {
         let own = order(local);
         let daemons = self.peers.values().filter(|peer| peer.is_daemon() && peer.node.name() != new);
         daemons.filter(|peer| order(peer.node.name()) < own).take(ANSWERS_MAX).count() < ANSWERS_MAX
+    }
+
+    /// Ends the time in which the heartbeats of a node that has left count as late.
+    pub(super) fn forget_leave(&mut self, name: &NodeName) {
+        if let Some(peer) = self.peers.get_mut(name) {
+            peer.latest.take_if(|latest| latest.has_left);
+        }
     }
 
     /// Whether this start of a node is known only from the member list of another daemon.

@@ -204,6 +204,39 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 }
 
 #[test]
+fn a_dead_machine_is_never_up_at_a_node_that_joins_later() {
+    let plain = Options { detects: true, ..Options::default() };
+    for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(true)]
+    {
+        let mut cluster = Cluster::new(1, 4, options);
+        cluster.run_for(seconds(30));
+        cluster.cut_power(3);
+        cluster.run_for(seconds(2));
+        let new = cluster.add("new@h");
+        cluster.start(new);
+        cluster.run_for(seconds(60));
+        assert_eq!(cluster.members(new).up().count(), 4);
+        assert!(cluster.losses.iter().all(|loss| loss.host != new), "{:?}", cluster.losses);
+    }
+}
+
+#[test]
+fn a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() {
+    for end in [Cluster::stop, Cluster::cut_power] {
+        let mut cluster = Cluster::new(1, 3, Options { detects: true, ..authenticated("s") });
+        cluster.run_for(seconds(30));
+        end(&mut cluster, 2);
+        cluster.run_for(seconds(2));
+        cluster.set_clock(2, -300);
+        cluster.start(2);
+        cluster.run_until(seconds(1), Cluster::agrees);
+        cluster.losses.clear();
+        cluster.run_for(seconds(60));
+        assert_eq!(cluster.losses, []);
+    }
+}
+
+#[test]
 fn a_node_starts_with_its_clock_in_1970() {
     for options in [Options::default(), authenticated("s")] {
         let mut cluster = Cluster::new(1, 3, options);

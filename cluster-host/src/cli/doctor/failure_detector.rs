@@ -10,11 +10,25 @@ use cluster_sdk::Check;
 use crate::{cli::output::few, config::FailureDetectorConfig, controller::test_paths};
 
 const NAME: &str = "failure detector";
+const INBOUND: &str = "from it to this machine";
+
+/// Members that share a check.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    cause: Option<Cause>,
+    /// Whether the cause is often intended, so that it is only a warning.
+    is_usual: bool,
+    port: u16,
+}
 
 /// Why a member does not pass.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     NoAddress,
+    /// The local daemon listens only at a loopback address.
+    Bind,
+    /// The daemon of the member answers the local one, but not at its address.
+    Address,
     OtherNode(NodeName),
     NoListener,
     Unreadable,
@@ -41,13 +55,16 @@ pub(super) async fn check(
             return vec![Check::warn(NAME, format!("cannot test UDP and TCP: {reason}"), help)];
         }
     };
-    let mut groups: BTreeMap<(Option<Cause>, bool), Vec<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<Group, Vec<String>> = BTreeMap::new();
     for (name, known) in explanations {
+        let (address, is_alive) = (peers.get(name), known.failure_detector == Some(Liveness::Alive));
+        let is_bound = config.bind.is_some_and(|bind| bind.is_loopback());
         let cause = match results.get(name) {
+            _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::Bind),
+            Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::Address),
             // The members share a machine, and another one has the first port.
             Some((Paths { other_node: Some(other), .. }, _))
-                if (other == local || explanations.contains_key(other))
-                    && known.failure_detector != Some(Liveness::Alive) =>
+                if other == local || explanations.contains_key(other) =>
             {
                 Some(Cause::NoListener)
             }
@@ -59,14 +76,19 @@ pub(super) async fn check(
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
         let is_usual = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
             && (cause == Some(Cause::NoListener) || (cause == Some(Cause::Silent) && !is_up));
-        groups.entry((cause, is_usual)).or_default().push(name.as_str());
+        let port = address.filter(|_| cause.is_some()).map_or_else(|| config.port.get(), SocketAddr::port);
+        let is_usual_address =
+            |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
+        let address = address.filter(|it| !is_usual_address(it)).map(|address| format!(" at {address}"));
+        let shown = format!("{name}{}", address.unwrap_or_default());
+        groups.entry(Group { cause, is_usual, port }).or_default().push(shown);
     }
-    let check = |((cause, is_usual), names): ((Option<Cause>, bool), Vec<&str>)| {
+    let check = |(Group { cause, is_usual, port }, names): (Group, Vec<String>)| {
         let Some(cause) = cause else {
             let details = format!("{} of {} members answer", names.len(), explanations.len());
             return Check::pass(NAME, format!("{details} by UDP and TCP, in both directions"));
         };
-        let reason = cause.reason(config.port.get());
+        let (reason, names) = (cause.reason(config, port), Vec::from_iter(names.iter().map(String::as_str)));
         let (details, fix) = (format!("{}: {reason}", few(&names)), reason.help().unwrap_or_default());
         if is_usual { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
     };
@@ -87,7 +109,7 @@ fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> 
         let direction = match (paths.outbound.contains(&transport), paths.inbound.contains(&transport)) {
             (true, true) => return None,
             (false, true) => "from this machine to it",
-            (true, false) => "from it to this machine",
+            (true, false) => INBOUND,
             (false, false) => "between it and this machine",
         };
         Some(Cause::Blocked(transport, direction))
@@ -96,8 +118,19 @@ fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> 
 }
 
 impl Cause {
-    fn reason(&self, port: u16) -> Reason {
+    fn reason(&self, config: &FailureDetectorConfig, port: u16) -> Reason {
         let allow = |protocols| {
+            if let Self::Blocked(_, INBOUND) = self {
+                return match config.advertise {
+                    Some(address) => {
+                        format!("correct `advertise`, or publish and allow {address} for {protocols}")
+                    }
+                    None => format!(
+                        "allow the port of this daemon for {protocols} in the firewall of this machine; behind NAT, \
+                         publish it and set `advertise`"
+                    ),
+                };
+            }
             format!(
                 "allow {protocols} port {port} in the firewalls of both machines; behind NAT, publish the port and \
                  set `advertise`"
@@ -107,6 +140,14 @@ impl Cause {
             Self::NoAddress => (
                 "no IP address is known, because its host name does not resolve".to_owned(),
                 "add the name to DNS, or set `addresses` in its [node]".to_owned(),
+            ),
+            Self::Bind => (
+                "it cannot reach this daemon, which listens only at a loopback address".to_owned(),
+                "remove `bind` from [failure_detector]".to_owned(),
+            ),
+            Self::Address => (
+                "its daemon runs, but does not answer at its address".to_owned(),
+                format!("correct its `advertise`, `addresses` or name, or allow and publish its port {port} for UDP and TCP"),
             ),
             Self::OtherNode(other) => (
                 format!("the daemon at its address belongs to {other}"),

@@ -29,6 +29,8 @@ pub(crate) const ONLY_TCP_HELP: &str = "UDP does not pass; allow the port of the
 
 /// Time between two readings of the secrets, and between two lookups of a member that does not answer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// Time before the warning about a member that is not watched. The heartbeat of a new start precedes its answer.
+const UNWATCHED_TIME_MIN: Duration = Duration::from_secs(2);
 /// Time for the connections and handshakes of a leave message by TCP.
 const LAST_MESSAGE_TIME: Duration = Duration::from_millis(200);
 /// Maximum number of concurrent tests of TCP ports. A probe repeats a test that was left out.
@@ -51,8 +53,8 @@ pub(crate) struct FailureDetector {
     refresh_at: Instant,
     /// Members that answered only by TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
-    /// Members that were logged as not watched.
-    unwatched: BTreeSet<NodeName>,
+    /// Members that are not watched, each with the time of its warning until that is logged.
+    unwatched: BTreeMap<NodeName, Option<Instant>>,
     has_secret_error: bool,
 }
 
@@ -84,7 +86,7 @@ impl FailureDetector {
             observations: Vec::new(),
             refresh_at: now.instant + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
-            unwatched: BTreeSet::new(),
+            unwatched: BTreeMap::new(),
             has_secret_error: false,
         })
     }
@@ -113,17 +115,24 @@ impl FailureDetector {
         self.flush();
     }
 
-    /// Follows the events of the membership, and logs the members that are not watched.
+    /// Follows the events of the membership.
     pub(super) fn follow(&mut self, events: &[Event], snapshot: &Snapshot, membership: &Membership) {
         for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
             self.set_member(name, event.member.as_deref(), membership);
         }
-        if !snapshot.unwatched.iter().eq(&self.unwatched) {
-            let before = std::mem::replace(&mut self.unwatched, snapshot.unwatched.iter().cloned().collect());
-            for node in snapshot.unwatched.iter().filter(|name| !before.contains(*name)) {
-                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
-                // After a restart of the daemon, the first heartbeat has an address, and causes no event.
-                self.set_member(node, snapshot.members.get(node).map(Arc::as_ref), membership);
+        if !snapshot.unwatched.iter().eq(self.unwatched.keys()) {
+            for (node, warn_at) in self.unwatched.extract_if(.., |name, _| !snapshot.unwatched.contains(name))
+            {
+                if warn_at.is_none() && self.detector.as_ref().is_some_and(|it| it.is_alive(&node)) {
+                    info!(%node, "node watched by the failure detector");
+                }
+            }
+            for node in &snapshot.unwatched {
+                if !self.unwatched.contains_key(node) {
+                    self.unwatched.insert(node.clone(), Some(clock::now().instant + UNWATCHED_TIME_MIN));
+                    // After a restart of the daemon, the first heartbeat has an address, and causes no event.
+                    self.set_member(node, snapshot.members.get(node).map(Arc::as_ref), membership);
+                }
             }
         }
     }
@@ -234,6 +243,11 @@ impl FailureDetector {
             self.read_secrets();
         }
         self.network.retain(self.detector.iter().flat_map(Detector::addresses), now);
+        for (node, warn_at) in &mut self.unwatched {
+            if warn_at.take_if(|at| *at <= now).is_some() {
+                warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
+            }
+        }
         let Some(detector) = &self.detector else { return };
         let silent: Vec<_> = self.hosts.names().filter(|name| !detector.is_alive(name)).cloned().collect();
         silent.iter().for_each(|name| self.hosts.resolve(name));

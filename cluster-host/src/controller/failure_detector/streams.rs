@@ -25,6 +25,8 @@ use crate::platform;
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of connections in each direction. Further datagrams are lost.
 const CONNECTIONS_MAX: usize = 256;
+/// Number of connections with one machine above which none is accepted, so that it cannot keep others out.
+const MACHINE_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of datagrams that wait for one connection, and of received ones.
 const QUEUED_MAX: usize = 64;
 
@@ -50,7 +52,11 @@ impl Streams {
 
     pub(super) fn accept(&mut self, stream: TcpStream, mut from: SocketAddr) {
         from.set_ip(from.ip().to_canonical());
-        self.open(from, Some(stream));
+        let of_machine =
+            self.queues.range(SocketAddr::new(from.ip(), 0)..=SocketAddr::new(from.ip(), u16::MAX));
+        if of_machine.count() < MACHINE_CONNECTIONS_MAX {
+            self.open(from, Some(stream));
+        }
     }
 
     /// Queues a datagram, and connects if necessary. Returns whether there was room.

@@ -1,0 +1,14 @@
+//! Settings of the failure detector.
+
+use std::time::Duration;
+
+/// Settings of a [`Detector`](crate::Detector).
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// Time from a late heartbeat to the conclusion. A network outage that is shorter causes no conclusion.
+    pub timeout: Duration,
+    /// First of the [`PORTS`](crate::PORTS) ports at which daemons receive.
+    pub port: u16,
+    /// Seed for the choice of witnesses.
+    pub seed: u64,
+}
