@@ -22,6 +22,8 @@ const SENDER: NodeId = NodeId(0);
 pub struct PathTest {
     local: NodeName,
     local_address: Option<SocketAddr>,
+    /// Whether only `local_address` counts, and no other address that a daemon knows.
+    is_advertised: bool,
     peers: BTreeMap<NodeName, (SocketAddr, Paths)>,
 }
 
@@ -37,15 +39,17 @@ pub struct Paths {
 }
 
 impl PathTest {
-    /// Creates a test. `local_address` is only for daemons that know no address of the local one.
+    /// Creates a test. The daemons ping the local one at `local_address`, and at the address that they know. If the
+    /// former `is_advertised`, only its answers count.
     #[must_use]
     pub fn new(
         local: NodeName,
         local_address: Option<SocketAddr>,
+        is_advertised: bool,
         peers: impl IntoIterator<Item = (NodeName, SocketAddr)>,
     ) -> Self {
         let peers = peers.into_iter().map(|(name, address)| (name, (address, Paths::default()))).collect();
-        Self { local, local_address, peers }
+        Self { local, local_address, is_advertised, peers }
     }
 
     /// Returns the messages for the paths that have not passed yet. Send them repeatedly, because of loss.
@@ -85,7 +89,9 @@ impl PathTest {
                     continue;
                 }
                 Body::IndirectAck { description, address }
-                    if is_peer && *description.node.name() == self.local =>
+                    if is_peer
+                        && *description.node.name() == self.local
+                        && (!self.is_advertised || Some(address.address) == self.local_address) =>
                 {
                     (&mut paths.inbound, address.transport)
                 }

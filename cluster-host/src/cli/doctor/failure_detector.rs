@@ -7,7 +7,11 @@ use cluster_datagram::Transport;
 use cluster_detector::{Paths, PortState};
 use cluster_sdk::Check;
 
-use crate::{cli::output::few, config::FailureDetectorConfig, controller::test_paths};
+use crate::{
+    cli::output::few,
+    config::{ADVERTISE_ATTRIBUTE, FailureDetectorConfig},
+    controller::test_paths,
+};
 
 const NAME: &str = "failure detector";
 const INBOUND: &str = "from it to this machine";
@@ -46,7 +50,12 @@ pub(super) async fn check(
     local: &NodeName,
     explanations: &BTreeMap<NodeName, Explanation>,
 ) -> Vec<Check> {
-    let address = |known: &Explanation| Some((known.name.clone(), known.failure_detector_address?));
+    // The daemon may use a mapping of a NAT instead of the advertised address, which has to work too.
+    let address = |known: &Explanation| {
+        let advertised =
+            known.member.as_ref().and_then(|it| it.attributes.get(ADVERTISE_ATTRIBUTE)?.parse().ok());
+        Some((known.name.clone(), known.failure_detector_address.map(|used| advertised.unwrap_or(used))?))
+    };
     let peers: BTreeMap<NodeName, SocketAddr> = explanations.values().filter_map(address).collect();
     let results = match test_paths((config, cluster), local, &peers).await {
         Ok(results) => results,

@@ -28,7 +28,7 @@ pub(crate) async fn test_paths(
     network.sessions.set_secrets(&secrets);
     let named = local.host().parse().ok().map(|ip| SocketAddr::new(ip, config.port.get()));
     let own = config.advertise.or(named);
-    let mut test = PathTest::new(local.clone(), own, peers.clone());
+    let mut test = PathTest::new(local.clone(), own, config.advertise.is_some(), peers.clone());
     let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
     let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
     Ok(test.results().zip(ports).map(|((name, paths), port)| (name.clone(), (paths.clone(), port))).collect())
