@@ -22,6 +22,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
+    net::IpAddr,
     time::{Duration, Instant},
 };
 
@@ -99,8 +100,9 @@ struct Session {
     transport: StatelessTransportState,
     /// Port at which the other daemon receives.
     port: u16,
-    /// Destination of the handshake, if the local daemon began it. The answers may have another source.
-    dialled: Option<Endpoint>,
+    /// Destination of the handshake, if the local daemon began it, and the source of the response. Datagrams from
+    /// that source count for the destination.
+    dialled: Option<(Endpoint, IpAddr)>,
     counter: u64,
     window: Window,
     /// Whether a reset has arrived.
@@ -196,7 +198,7 @@ impl Sessions {
         let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
         match kind & !FROM_SPARE {
             INITIATION => self.handle_initiation(from, id, body).ok_or(Rejection::Unreadable)?,
-            RESPONSE => self.handle_response(id, body, now)?,
+            RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
             RESET => self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true,
             _ => return Err(Rejection::Unreadable),
@@ -279,7 +281,13 @@ impl Sessions {
         Some(())
     }
 
-    fn handle_response(&mut self, id: u64, body: &[u8], now: Instant) -> Result<(), Rejection> {
+    fn handle_response(
+        &mut self,
+        source: IpAddr,
+        id: u64,
+        body: &[u8],
+        now: Instant,
+    ) -> Result<(), Rejection> {
         let handshake = self.initiated.get_mut(&id).ok_or(Rejection::LateResponse)?;
         let [low, high, session @ ..]: [u8; 10] =
             read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
@@ -287,7 +295,7 @@ impl Sessions {
             self.initiated.remove(&id).ok_or(Rejection::LateResponse)?;
         self.initiated_to.remove(&to);
         let id = u64::from_le_bytes(session);
-        let mut session = Session::new(key, state, u16::from_le_bytes([low, high]), Some(to))
+        let mut session = Session::new(key, state, u16::from_le_bytes([low, high]), Some((to, source)))
             .ok_or(Rejection::Unreadable)?;
         self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
         self.establish(id, session);
@@ -306,7 +314,8 @@ impl Sessions {
             self.transmits.push_back((from.endpoint, header(RESET, id)));
             return Err(Rejection::UnknownSession);
         };
-        let from = session.dialled.unwrap_or_else(|| from.reply_to(session.port));
+        let dialled = session.dialled.filter(|(_, source)| *source == from.endpoint.address.ip());
+        let from = dialled.map_or_else(|| from.reply_to(session.port), |(dialled, _)| dialled);
         let (counter, message) = session.open(body).ok_or(Rejection::Unreadable)?;
         let Some(window) = session.window.with(counter) else {
             // The network usually repeats only the last datagram. A sender whose machine was restored from a
@@ -317,6 +326,8 @@ impl Sessions {
             return Err(Rejection::Duplicate);
         };
         session.window = window;
+        // The other daemon has moved, or has a new temporary address. A new handshake shows which.
+        session.is_reset |= dialled.is_none() && session.dialled.take().is_some();
         // The other side sends in a session that was reset until it receives a message in the next one.
         let is_replaced = session.is_reset && self.routes.contains_key(&from);
         if let Some(session) = self.responded.remove(&id) {
@@ -374,7 +385,7 @@ impl Source {
 }
 
 impl Session {
-    fn new(key: Key, state: HandshakeState, port: u16, dialled: Option<Endpoint>) -> Option<Self> {
+    fn new(key: Key, state: HandshakeState, port: u16, dialled: Option<(Endpoint, IpAddr)>) -> Option<Self> {
         let transport = state.into_stateless_transport_mode().ok()?;
         Some(Self { key, transport, port, dialled, counter: 0, window: Window::default(), is_reset: false })
     }

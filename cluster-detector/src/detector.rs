@@ -74,7 +74,9 @@ pub struct Detector {
 impl Detector {
     /// Creates a detector without members.
     #[must_use]
-    pub fn new(options: Options, local: Description, now: Instant) -> Self {
+    pub fn new(options: Options, mut local: Description, now: Instant) -> Self {
+        let mut random = fastrand::Rng::with_seed(options.seed);
+        local.revision.start = random.u32(..);
         let id = NodeId::of(local.node.name());
         Self {
             options,
@@ -94,7 +96,7 @@ impl Detector {
             received_at: now,
             heartbeat_at: now,
             round_at: None,
-            random: fastrand::Rng::with_seed(options.seed),
+            random,
             outputs: VecDeque::new(),
         }
     }
@@ -145,8 +147,10 @@ impl Detector {
     }
 
     /// Changes the description of the local node, and sends it to all members. The name must be the same.
-    pub fn set_local(&mut self, local: Description, now: Instant) {
+    pub fn set_local(&mut self, mut local: Description, now: Instant) {
+        local.revision = self.local.revision;
         if local != self.local {
+            local.revision.number = local.revision.number.saturating_add(1);
             self.broadcasts.retain(|(body, _)| !matches!(body, Body::Ack { .. }));
             (self.version, self.local) = (local.version(), local.clone());
             self.broadcast(Body::Ack { description: local, relay_to: None });
@@ -204,6 +208,11 @@ impl Detector {
         let is_proof = !is_inbound && !matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
         // A paused daemon answers many pings together, so only the first answer of a probe counts.
         let is_answer = matches!(body, Body::Ack { .. }) && self.probes.contains_key(&sender);
+        // If the link to the predecessor is broken, the digest of a witness replaces its own.
+        let subject = match &body {
+            Body::IndirectAck { description, .. } => NodeId::of(description.node.name()),
+            _ => sender,
+        };
         match body {
             Body::Ack { description, .. } if is_inbound => self.update_description(description),
             body => self.handle_body(sender, from, body, now),
@@ -225,7 +234,7 @@ impl Detector {
         } else if is_proof {
             self.handle_answer(sender, now);
         }
-        if is_current && self.watched.is_some_and(|(watched, _)| watched == sender) {
+        if is_current && self.watched.is_some_and(|(watched, _)| watched == subject) {
             self.received_digest = Some(digest);
         }
         self.finish(now);
@@ -292,14 +301,14 @@ impl Detector {
                 let has_replaced = self.probes.contains_key(&sender)
                     && !description.node.has_left()
                     && self.peers.get(sender).is_some_and(|peer| peer.route.address() == Some(from.address));
-                if has_replaced || !self.is_superseded(&description) {
+                if has_replaced || !self.peers.is_superseded(&description) {
                     let has_failed = self.probes.get(&sender).is_some_and(Probe::is_suspicious);
                     self.handle_description(description, from, has_failed, now);
                 }
             }
             Body::IndirectAck { description, address } => {
                 let id = NodeId::of(description.node.name());
-                if !self.is_superseded(&description) {
+                if !self.peers.is_superseded(&description) {
                     // The peer may not know the address of the local node either.
                     if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
                         self.ping(vec![address], None);
@@ -316,7 +325,7 @@ impl Detector {
                 self.ping(to.collect(), Some(from));
             }
             Body::Nack { target, round, conclusion } => {
-                let conclusion = conclusion.filter(|conclusion| self.applies(target, *conclusion));
+                let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion));
                 if let Some(probe) = self.probes.get_mut(&target) {
                     probe.handle_witness(round);
                     if let Some(conclusion) = conclusion {
@@ -325,7 +334,7 @@ impl Detector {
                 }
             }
             Body::Alert { target, conclusion } => {
-                if self.applies(target, conclusion) {
+                if self.peers.applies(target, conclusion) {
                     let is_new = !self.probes.contains_key(&target);
                     self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
                     if is_new {
@@ -334,17 +343,6 @@ impl Detector {
                 }
             }
         }
-    }
-
-    fn is_superseded(&self, description: &Description) -> bool {
-        let peer = self.peers.get(NodeId::of(description.node.name()));
-        peer.is_some_and(|peer| peer.supersedes(description.node.incarnation()))
-    }
-
-    /// Whether the conclusion of another observer is news about the current start of a peer.
-    fn applies(&self, target: NodeId, conclusion: Conclusion) -> bool {
-        let is_news = |peer: &Peer| !peer.is_dead() && !peer.supersedes(conclusion.incarnation);
-        conclusion.liveness.is_dead() && self.peers.get(target).is_some_and(is_news)
     }
 
     /// Handles an answer from an address. The address so far `has_failed` if the answer follows a search.
@@ -377,7 +375,9 @@ impl Detector {
     /// Sets the description of a living node.
     fn describe(&mut self, description: Description) {
         let id = NodeId::of(description.node.name());
-        let Some(peer) = self.peers.get_mut(id) else { return };
+        let is_current = |peer: &&mut Peer| !description.revision.is_before(peer.revision);
+        let Some(peer) = self.peers.get_mut(id).filter(is_current) else { return };
+        peer.revision = description.revision;
         let incarnation = description.node.incarnation().or(peer.incarnation);
         (peer.incarnation, peer.has_left) = (incarnation, description.node.has_left());
         peer.outlives_daemon = description.outlives_daemon && !peer.has_left;

@@ -23,7 +23,7 @@ pub fn failure_detector(mut input: &[u8]) {
     let mut now = Instant::now();
     let [node, a, b] = ["me@h", "a@h", "b@h"].map(|name| Node::try_new(name).unwrap());
     let options = Options { timeout: Duration::from_millis(800), port: PEER.port(), seed: 1 };
-    let mut detector = Detector::new(options, Description { node, outlives_daemon: false }, now);
+    let mut detector = Detector::new(options, Description::new(node, false), now);
     detector.set_member(a.name(), Location::at(PEER.ip()), false, now);
     detector.set_member(b.name(), Location::at(PEER.ip()), false, now);
     let mut sessions = Sessions::new("shop", options.port, 1);

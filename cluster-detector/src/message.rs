@@ -26,6 +26,15 @@ pub struct Description {
     pub node: Node,
     /// Whether the application runs on while its daemon restarts. Then a stopped daemon has a grace period.
     pub outlives_daemon: bool,
+    pub(crate) revision: Revision,
+}
+
+/// Position of a description among those of one start of its daemon. Datagrams can overtake each other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revision {
+    /// Random number of the start.
+    pub(crate) start: u32,
+    pub(crate) number: u32,
 }
 
 /// Message of one failure detector to another.
@@ -105,7 +114,19 @@ impl NodeId {
     }
 }
 
+impl Revision {
+    pub(crate) fn is_before(self, other: Self) -> bool {
+        self.start == other.start && self.number < other.number
+    }
+}
+
 impl Description {
+    /// Creates a description.
+    #[must_use]
+    pub fn new(node: Node, outlives_daemon: bool) -> Self {
+        Self { node, outlives_daemon, revision: Revision::default() }
+    }
+
     /// Returns a number that changes with the description. It is never 0.
     pub(crate) fn version(&self) -> u64 {
         (hash(self.node.entry_bytes()) ^ hash(self.node.name().as_str().as_bytes()).rotate_left(1)) | 1
@@ -151,10 +172,7 @@ mod tests {
     fn the_largest_message_fits_in_a_datagram() {
         let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
         let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
-        let description = Description {
-            node: node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)),
-            outlives_daemon: true,
-        };
+        let description = Description::new(node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), true);
         let mut digest = Digest::default();
         digest.replace(u64::MAX - 1, 0, u64::MAX);
         let relay_to = Some(Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into()));

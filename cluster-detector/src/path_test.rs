@@ -60,7 +60,7 @@ impl PathTest {
             let message = Message { sender: SENDER, incarnation: None, digest: Digest::default(), body };
             messages.push((Endpoint { address, transport }, message));
         };
-        let description = Description { node: Node::new(self.local.clone()), outlives_daemon: false };
+        let description = Description::new(Node::new(self.local.clone()), false);
         for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
         {
             if !paths.outbound.contains(&transport) {

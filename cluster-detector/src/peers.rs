@@ -9,7 +9,7 @@ use cluster_core::{Liveness, NodeName};
 
 use crate::{
     digest::Digest,
-    message::{Conclusion, NodeId},
+    message::{Conclusion, Description, NodeId, Revision},
     route::Route,
 };
 
@@ -18,6 +18,7 @@ pub(crate) struct Peer {
     pub(crate) name: NodeName,
     pub(crate) route: Route,
     pub(crate) outlives_daemon: bool,
+    pub(crate) revision: Revision,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
@@ -89,6 +90,18 @@ impl Peers {
         self.digest
     }
 
+    /// Whether a description is of an earlier start than one that answers.
+    pub(crate) fn is_superseded(&self, description: &Description) -> bool {
+        let peer = self.get(NodeId::of(description.node.name()));
+        peer.is_some_and(|peer| peer.supersedes(description.node.incarnation()))
+    }
+
+    /// Whether the conclusion of another observer is news about the current start of a peer.
+    pub(crate) fn applies(&self, target: NodeId, conclusion: Conclusion) -> bool {
+        let is_news = |peer: &Peer| !peer.is_dead() && !peer.supersedes(conclusion.incarnation);
+        conclusion.liveness.is_dead() && self.get(target).is_some_and(is_news)
+    }
+
     /// Returns the peer that follows an id, whatever its liveness.
     pub(crate) fn next(&self, id: NodeId) -> Option<NodeId> {
         let mut later = self.all.range((Bound::Excluded(id), Bound::Unbounded));
@@ -101,6 +114,7 @@ impl Peers {
             name: name.clone(),
             route: Route::default(),
             outlives_daemon: false,
+            revision: Revision::default(),
             incarnation: None,
             has_left: false,
             is_restored: false,

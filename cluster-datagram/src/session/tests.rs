@@ -252,3 +252,16 @@ fn answers_go_to_the_source_and_count_for_the_address_that_was_dialled() {
     assert_eq!(pass(0), (address(1), Some((translated, Sessions::OVERHEAD_BYTES))));
     assert_eq!(pass(1), (translated, Some((address(1), Sessions::OVERHEAD_BYTES))));
 }
+
+#[test]
+fn answers_follow_a_daemon_that_moves_and_its_old_address_gets_a_new_handshake() {
+    let mut pair = Pair::new();
+    assert!(pair.is_connected());
+    pair.send(1, "moved");
+    let (_, datagram) = pair.daemons[1].poll_transmit().unwrap();
+    let received = pair.daemons[0].receive(address(9), &datagram, pair.now);
+    assert_eq!(received, Ok(Some((address(9), b"moved".to_vec()))));
+    pair.send(0, "ping");
+    let mut sent = std::iter::from_fn(|| pair.daemons[0].poll_transmit());
+    assert!(sent.any(|(to, datagram)| to == address(1) && split(&datagram).unwrap().0 == INITIATION));
+}

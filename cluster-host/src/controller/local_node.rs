@@ -302,7 +302,7 @@ impl LocalNodeTracker {
             if self.awaited.is_empty() || self.is_up() { self.node() } else { self.local.description() };
         let node = node.filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
         let node = if self.local.present { node } else { node.with_not_ready() };
-        Some(Description { node, outlives_daemon: self.is_checked_sidecar() })
+        Some(Description::new(node, self.is_checked_sidecar()))
     }
 
     /// Returns why the node is down.

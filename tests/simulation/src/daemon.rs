@@ -176,14 +176,14 @@ impl Daemon {
         self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
         self.membership.set_local(node.clone(), now);
         if let Some((detector, _)) = &mut self.detector {
-            detector.set_local(Description { node, outlives_daemon: true }, now.instant);
+            detector.set_local(Description::new(node, true), now.instant);
         }
     }
 
     /// Sends the leave message of the failure detector.
     pub(crate) fn leave(&mut self, now: Now) -> Vec<Probe> {
         if let (Some((detector, _)), Some(node)) = (&mut self.detector, node(&self.local)) {
-            detector.set_local(Description { node: node.with_left(), outlives_daemon: true }, now.instant);
+            detector.set_local(Description::new(node.with_left(), true), now.instant);
         }
         self.follow_detector(now)
     }
@@ -274,7 +274,7 @@ impl Daemon {
 fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Sessions) {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = Detector::new(options, Description { node, outlives_daemon: true }, now.instant);
+    let mut detector = Detector::new(options, Description::new(node, true), now.instant);
     for (name, member) in &saved.members {
         detector.set_member(name, location(member), member.is_up(), now.instant);
         if member.is_up() && member.evidence.answered {

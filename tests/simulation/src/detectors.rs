@@ -142,11 +142,7 @@ impl Detectors {
 
     fn detector(&mut self, name: &NodeName) -> Detector {
         let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
-        Detector::new(
-            options,
-            Description { node: Node::new(name.clone()), outlives_daemon: false },
-            self.origin + self.now,
-        )
+        Detector::new(options, Description::new(Node::new(name.clone()), false), self.origin + self.now)
     }
 
     fn introduce(&mut self, node: usize, member: usize) {
@@ -209,7 +205,7 @@ impl Detectors {
         let described = Node::new(self.nodes[node].name.clone()).attribute("key", value);
         self.nodes[node]
             .detector
-            .set_local(Description { node: described, outlives_daemon }, self.origin + self.now);
+            .set_local(Description::new(described, outlives_daemon), self.origin + self.now);
         self.follow(node);
     }
 

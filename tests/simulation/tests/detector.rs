@@ -294,6 +294,19 @@ fn pauses_of_three_seconds_at_30_percent_loss_cause_no_conclusion() {
 }
 
 #[test]
+fn a_description_that_was_overtaken_changes_nothing() {
+    for mut cluster in clusters(&[3]) {
+        cluster.delay = (ms(1), ms(300));
+        for value in ["a", "b"] {
+            cluster.describe(0, value, false);
+            cluster.run_for(ms(20));
+        }
+        cluster.run_for(ms(5_000));
+        assert!(cluster.findings.iter().filter(|finding| finding.observer == 1).count() <= 2);
+    }
+}
+
+#[test]
 fn five_hundred_listed_nodes_never_answer() {
     check_absent_members(500);
 }
