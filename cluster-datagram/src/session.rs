@@ -81,6 +81,8 @@ pub struct Sessions {
     initiated_to: BTreeMap<Endpoint, u64>,
     /// Sessions that wait for their first message. Until then, their initiation may be a recording.
     responded: BTreeMap<u64, Session>,
+    /// Last responses, by handshake id. A copy of an initiation must be cheap, because a slow daemon receives many.
+    responses: BTreeMap<u64, Response>,
     established: BTreeMap<u64, Session>,
     routes: BTreeMap<Endpoint, Route>,
     transmits: VecDeque<(Endpoint, Vec<u8>)>,
@@ -93,6 +95,13 @@ struct Handshake {
     initiation: Vec<u8>,
     retry_at: Instant,
     waiting: VecDeque<Vec<u8>>,
+}
+
+struct Response {
+    initiation: Vec<u8>,
+    session: u64,
+    port: u16,
+    datagram: Vec<u8>,
 }
 
 struct Session {
@@ -141,6 +150,7 @@ impl Sessions {
             initiated: BTreeMap::new(),
             initiated_to: BTreeMap::new(),
             responded: BTreeMap::new(),
+            responses: BTreeMap::new(),
             established: BTreeMap::new(),
             routes: BTreeMap::new(),
             transmits: VecDeque::new(),
@@ -226,6 +236,7 @@ impl Sessions {
         let used = self.routes.values().flat_map(|route| route.previous.into_iter().chain([route.current]));
         let used: BTreeSet<_> = used.collect();
         self.established.retain(|id, _| used.contains(id));
+        self.responses.retain(|_, response| self.responded.contains_key(&response.session));
         self.initiated.retain(|_, handshake| now < handshake.retry_at + IDLE_AFTER);
         self.initiated_to.retain(|_, id| self.initiated.contains_key(id));
         for address in addresses {
@@ -265,6 +276,13 @@ impl Sessions {
         if self.initiated.contains_key(&id) {
             return Some(());
         }
+        if let Some(Response { session, port, datagram, .. }) =
+            self.responses.get(&id).filter(|it| it.initiation == body)
+            && (self.responded.contains_key(session) || self.established.contains_key(session))
+        {
+            self.transmits.push_back((from.reply_to(*port), datagram.clone()));
+            return Some(());
+        }
         let (key, mut state, port) = self.keys.iter().find_map(|key| {
             let mut state = self.handshake(id, key, false)?;
             let port = read_handshake(&mut state, body)?;
@@ -277,6 +295,11 @@ impl Sessions {
             self.responded.pop_first();
         }
         self.responded.insert(session, Session::new(key, state, port, None)?);
+        if self.responses.len() >= HANDSHAKES_MAX {
+            self.responses.pop_first();
+        }
+        self.responses
+            .insert(id, Response { initiation: body.to_vec(), session, port, datagram: response.clone() });
         self.transmits.push_back((from.reply_to(port), response));
         Some(())
     }

@@ -165,9 +165,7 @@ impl Detector {
         if id == self.id {
             return;
         }
-        let is_new = self.peers.get(id).is_none();
-        let has_moved = self.peers.entry(id, name).route.set_location(location);
-        if (is_new || has_moved) && !self.peers.alive().contains(&id) {
+        if self.peers.locate(id, name, location) && !self.peers.alive().contains(&id) {
             self.probes.remove(&id);
             self.unprobed.insert(id);
         }
@@ -454,9 +452,12 @@ impl Detector {
     /// Sends the messages of the current round of a probe.
     fn send_pings(&mut self, id: NodeId) {
         let witnesses = self.witnesses(id);
+        let shares_machine =
+            self.probes.get(&id).is_some_and(Probe::has_port) && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let (round, is_expected) = (probe.round(), peer.is_alive() || peer.is_restored);
-        let mut destinations = peer.route.destinations(self.options.port, probe.search(peer.is_alive()));
+        let mut destinations =
+            peer.route.destinations(self.options.port, probe.search(peer.is_alive(), shares_machine));
         let Some(&address) = destinations.first() else { return };
         if probe.needs_connection(is_expected) {
             self.outputs.push_back(Output::Connect(id, address));
@@ -466,8 +467,9 @@ impl Detector {
         }
         let needs_witnesses = probe.needs_witnesses(is_expected);
         let uses_tcp =
-            probe.is_port_open() || (self.tcp_until.is_some() && (is_expected || probe.has_port()));
-        let by_tcp = destinations.iter().take(if probe.searches_by_tcp() { usize::MAX } else { 1 });
+            probe.pings_by_tcp() || (self.tcp_until.is_some() && (is_expected || probe.has_port()));
+        let by_tcp =
+            destinations.iter().take(if shares_machine && probe.searches_by_tcp() { usize::MAX } else { 1 });
         let by_tcp: Vec<_> = by_tcp.filter(|_| uses_tcp).copied().map(Endpoint::tcp).collect();
         if needs_witnesses && witnesses.is_empty() && peer.is_alive() {
             // In a cluster of two, further direct pings replace the witnesses.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     ops::Bound,
 };
 
@@ -10,7 +11,7 @@ use cluster_core::{Liveness, NodeName};
 use crate::{
     digest::Digest,
     message::{Conclusion, Description, NodeId, Revision},
-    route::Route,
+    route::{Location, Route},
 };
 
 #[derive(Debug)]
@@ -30,13 +31,15 @@ pub(crate) struct Peer {
     version: u64,
 }
 
-/// Invariant: `alive`, `dead` and `digest` agree with `all`.
+/// Invariant: the other fields agree with `all`.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     all: BTreeMap<NodeId, Peer>,
     alive: BTreeSet<NodeId>,
     dead: BTreeSet<NodeId>,
     digest: Digest,
+    /// Number of peers at each address.
+    hosts: BTreeMap<IpAddr, usize>,
 }
 
 impl Peer {
@@ -102,6 +105,32 @@ impl Peers {
         conclusion.liveness.is_dead() && self.get(target).is_some_and(is_news)
     }
 
+    /// Whether a peer has the host of the local node, or an address of another peer.
+    pub(crate) fn shares_machine(&self, id: NodeId, local: &NodeName) -> bool {
+        self.get(id).is_some_and(|peer| {
+            let is_shared = |host| self.hosts.get(host).is_some_and(|count| *count > 1);
+            peer.name.host() == local.host()
+                || peer.route.hosts().iter().any(|host| host.is_loopback() || is_shared(host))
+        })
+    }
+
+    /// Replaces the location of a peer, which is added if it is new. Returns whether it is new or has moved.
+    pub(crate) fn locate(&mut self, id: NodeId, name: &NodeName, location: Location) -> bool {
+        let is_new = self.get(id).is_none();
+        self.release_hosts(id);
+        location.hosts.iter().for_each(|host| *self.hosts.entry(*host).or_default() += 1);
+        self.entry(id, name).route.set_location(location) || is_new
+    }
+
+    fn release_hosts(&mut self, id: NodeId) {
+        for host in self.all.get(&id).into_iter().flat_map(|peer| peer.route.hosts()) {
+            match self.hosts.get_mut(host) {
+                Some(count @ 2..) => *count -= 1,
+                _ => _ = self.hosts.remove(host),
+            }
+        }
+    }
+
     /// Returns the peer that follows an id, whatever its liveness.
     pub(crate) fn next(&self, id: NodeId) -> Option<NodeId> {
         let mut later = self.all.range((Bound::Excluded(id), Bound::Unbounded));
@@ -109,7 +138,7 @@ impl Peers {
     }
 
     /// Returns a peer, which is added if it is new.
-    pub(crate) fn entry(&mut self, id: NodeId, name: &NodeName) -> &mut Peer {
+    fn entry(&mut self, id: NodeId, name: &NodeName) -> &mut Peer {
         self.all.entry(id).or_insert_with(|| Peer {
             name: name.clone(),
             route: Route::default(),
@@ -125,6 +154,7 @@ impl Peers {
 
     pub(crate) fn remove(&mut self, id: NodeId) {
         self.set_liveness(id, Liveness::Unanswered, 0);
+        self.release_hosts(id);
         self.all.remove(&id);
     }
 

@@ -105,12 +105,21 @@ impl Probe {
         self.round >= DIRECT_ROUNDS || self.hearsay.is_some()
     }
 
-    pub(crate) fn search(&self, is_alive: bool) -> Search {
+    /// Returns the addresses to ping. If the port of a peer is open, it is usually only slow, and a search of further
+    /// ports would add to the load. That is different if it `shares_machine` with another node.
+    pub(crate) fn search(&self, is_alive: bool, shares_machine: bool) -> Search {
+        let is_last_chance = !is_alive && self.round >= ROUNDS - SPARSE_ROUNDS;
         match self.port {
-            Some(_) => Search::Ports { round: self.round },
+            Some(PortState::Closed) => Search::Ports { round: self.round },
+            Some(_) if shares_machine || is_last_chance => Search::Ports { round: self.round },
             _ if !is_alive || self.is_suspicious() => Search::Addresses,
             _ => Search::None,
         }
+    }
+
+    /// Whether the round pings the open port by TCP. A late answer by UDP is more likely at first.
+    pub(crate) fn pings_by_tcp(&self) -> bool {
+        self.is_port_open() && self.round >= ROUNDS / 2
     }
 
     /// Whether the round has witnesses. A peer that is not `expected` to answer causes less traffic.
@@ -135,7 +144,7 @@ impl Probe {
         self.has_port() && (ROUNDS / 2..ROUNDS).contains(&self.round)
     }
 
-    pub(crate) fn is_port_open(&self) -> bool {
+    fn is_port_open(&self) -> bool {
         self.port == Some(PortState::Open)
     }
 

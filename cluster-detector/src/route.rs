@@ -67,6 +67,10 @@ impl Route {
         self.address
     }
 
+    pub(crate) fn hosts(&self) -> &[IpAddr] {
+        &self.location.hosts
+    }
+
     pub(crate) fn lacks_udp(&self) -> bool {
         self.tcp_answers >= TCP_ANSWERS_MAX
     }

@@ -228,7 +228,7 @@ fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session
         assert_eq!(pair.receive(1, &initiation), Ok(None));
     }
     let Sessions { initiated, initiated_to, responded, transmits, .. } = &mut pair.daemons[1];
-    assert_eq!([initiated.len(), initiated_to.len(), responded.len()], [HANDSHAKES_MAX; 3]);
+    assert_eq!([initiated.len(), initiated_to.len(), responded.len()], [HANDSHAKES_MAX, HANDSHAKES_MAX, 0]);
     transmits.clear();
     assert!(pair.is_connected());
     pair.restart(0);
