@@ -50,8 +50,10 @@ const NAMELESS: &str = "nonode@nohost";
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of pages of the member list that are sent per second.
 const PAGES_PER_SECOND_MAX: u32 = 500;
-/// Time after which a node requests the member list again, if other nodes still know more members.
-const FETCH_INTERVAL: Duration = Duration::from_secs(60);
+/// First and longest time after which a node requests the member list again, if other nodes still know more
+/// members. The time doubles. The first list may be incomplete, because its source is new too, or is overloaded.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Datagram to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,6 +100,7 @@ pub struct Protocol {
     /// Current request for the member list.
     fetch: Option<Fetch>,
     fetched_at: Option<Instant>,
+    fetch_interval: Duration,
     /// Requested pages: the name and the address of the requesting node, and the last name before the page.
     requested_pages: Vec<(NodeName, SocketAddrV4, String)>,
     /// Start of the current second, and the number of pages that were sent in it.
@@ -128,6 +131,7 @@ impl Protocol {
             schedule: Schedule::new(now.instant),
             fetch: None,
             fetched_at: None,
+            fetch_interval: FETCH_INTERVAL_MIN,
             requested_pages: Vec::new(),
             sent_pages: (now.instant, 0),
             other_clusters: BTreeSet::new(),
@@ -344,11 +348,17 @@ impl Protocol {
         if (is_new || is_alone) && (has_only_seeds || is_chosen()) {
             self.schedule.request(now + ANSWER_DELAY_MAX.mul_f64(self.random.f64()));
         }
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < FETCH_INTERVAL;
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < self.fetch_interval;
         if self.fetch.is_none()
             && self.knows_fewer(heartbeat.members)
             && !self.fetched_at.is_some_and(is_recent)
         {
+            let is_repeated = self.fetched_at.is_some_and(|at| now < at + 2 * FETCH_INTERVAL_MAX);
+            self.fetch_interval = if is_repeated {
+                FETCH_INTERVAL_MAX.min(2 * self.fetch_interval)
+            } else {
+                FETCH_INTERVAL_MIN
+            };
             self.fetch =
                 Some(Fetch::new(now, heartbeat.node.name().clone(), heartbeat.members, &mut self.random));
         }

@@ -367,6 +367,19 @@ fn nodes_join_from_one_seed_and_stay_together_after_its_end() {
 }
 
 #[test]
+fn a_node_whose_first_requests_for_the_list_fail_joins_within_seconds() {
+    let mut cluster = Cluster::new(1, 10, seeded(true));
+    cluster.run_for(seconds(30));
+    let new = cluster.add("new@h");
+    cluster.start(new);
+    cluster.run_for(Duration::from_millis(15));
+    cluster.drops_gossip = true;
+    cluster.run_for(seconds(3));
+    cluster.heal();
+    cluster.run_until(seconds(30), Cluster::agrees);
+}
+
+#[test]
 fn one_link_is_broken() {
     for (detects, expected) in [(false, 2), (true, 0)] {
         let mut cluster = Cluster::new(1, 6, Options { detects, ..authenticated("s") });
