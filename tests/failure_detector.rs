@@ -107,7 +107,7 @@ fn a_node_with_another_secret_is_not_up_and_is_explained() {
         let (_, text, _) = outcome(&first.cli(&format!("explain {}", nodes[1])));
         assert!(text.contains("has not answered the failure detector"), "{text}");
         assert_eq!(
-            diagnose(lab, &first, &plugins),
+            diagnose(lab, 1, &first, &plugins),
             ["fail: n2@10.77.0.2: its port is open, but the daemon does not answer"]
         );
         wait_state(slice::from_ref(&first), &nodes[1], "discovered", "unanswered");
@@ -259,8 +259,8 @@ fn the_later_of_two_starts_is_the_member_and_a_restart_passes_through_down() {
 }
 
 /// Returns the checks of `doctor` for the failure detector, as `RESULT: DETAILS`.
-fn diagnose(lab: &Lab, host: &Host, plugins: &Plugins) -> Vec<String> {
-    let starter = lab.starter(1);
+fn diagnose(lab: &Lab, machine: usize, host: &Host, plugins: &Plugins) -> Vec<String> {
+    let starter = lab.starter(machine);
     let mut command = Command::new(&starter[0]);
     command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host"), "doctor", "--json", "--api"]);
     command.arg(host.api()).arg("--config").arg(host.config_file()).arg("--plugins").arg(plugins.path());
@@ -291,16 +291,16 @@ fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
             wait_state(&hosts[..1], node, "down", "unreachable");
         }
         assert_eq!(
-            diagnose(lab, &hosts[0], &plugins),
+            diagnose(lab, 1, &hosts[0], &plugins),
             [
                 "pass: 1 of 8 members answer by UDP and TCP, in both directions",
                 "fail: n8@10.77.0.8: the daemon at its address belongs to other@10.77.0.8",
                 "warn: n9@10.77.0.9: its machine runs, but its daemon does not listen",
                 "fail: n6@10.77.0.6: a firewall rejects the packets",
                 "fail: n7@10.77.0.7: its machine answers neither UDP nor TCP",
-                "fail: n3@10.77.0.3: UDP does not pass between it and this machine",
-                "fail: n5@10.77.0.5: TCP does not pass from it to this machine",
-                "fail: n4@10.77.0.4: TCP does not pass from this machine to it",
+                "fail: n3@10.77.0.3: UDP does not pass between the node and this machine",
+                "fail: n5@10.77.0.5: TCP does not pass from the node to this machine",
+                "fail: n4@10.77.0.4: TCP does not pass from this machine to the node",
             ]
         );
         assert_eq!(hosts[0].view().events_of("node_down", &nodes[2]).count(), 0, "it answers by TCP");
@@ -358,5 +358,25 @@ fn without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up(
             let view = host.view();
             assert_eq!((view.count("node_down"), view.state(&nodes[5])), (0, Some("discovered")), "{view}");
         }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn doctor_names_a_wrong_advertised_address_on_both_nodes() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let wrong = format!("{SECRET}\nadvertise = \"10.77.0.2:9999\"");
+        let hosts =
+            [(1, SECRET), (2, &wrong)].map(|(n, more)| start(lab, n, &plugins, (&lab.node(n), &nodes), more));
+        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        assert_eq!(
+            diagnose(lab, 1, &hosts[0], &plugins),
+            ["fail: n2@10.77.0.2 at 10.77.0.2:9999: its daemon runs, but does not answer at its address"]
+        );
+        assert_eq!(
+            diagnose(lab, 2, &hosts[1], &plugins),
+            ["fail: n1@10.77.0.1: UDP does not pass from the node to this machine"]
+        );
     });
 }

@@ -15,7 +15,7 @@ use crate::{
     message::{Body, Conclusion, Description, Message, NodeId},
     options::Options,
     output::Output,
-    peers::{Peer, Peers, around},
+    peers::{Peer, Peers, WITNESSES, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
 };
@@ -26,10 +26,6 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
-/// Witnesses in each round.
-const WITNESSES: usize = 2;
-/// Number of members among which witnesses are chosen that are not suspects themselves.
-const WITNESS_CANDIDATES: usize = 8;
 /// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
 /// of many nodes takes few steps.
 const WIDENING: usize = 4;
@@ -37,8 +33,8 @@ const WIDENING: usize = 4;
 const BROADCAST_COPIES: u8 = 3;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
-/// One in so many pings of silent peers also uses TCP, so that a partition heals without UDP.
-const SILENT_TCP_RARITY: u8 = 8;
+/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
+const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -451,7 +447,9 @@ impl Detector {
 
     /// Sends the messages of the current round of a probe.
     fn send_pings(&mut self, id: NodeId) {
-        let witnesses = self.witnesses(id);
+        let is_suspect = |id: &NodeId| self.probes.contains_key(id);
+        let witnesses = self.peers.witnesses(id, is_suspect, &mut self.random);
+        let has_udp_failed = self.uses_tcp();
         let shares_machine =
             self.probes.get(&id).is_some_and(Probe::has_port) && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
@@ -466,8 +464,7 @@ impl Detector {
             return;
         }
         let needs_witnesses = probe.needs_witnesses(is_expected);
-        let uses_tcp =
-            probe.pings_by_tcp() || (self.tcp_until.is_some() && (is_expected || probe.has_port()));
+        let uses_tcp = probe.pings_by_tcp() || (has_udp_failed && (is_expected || probe.has_port()));
         let by_tcp =
             destinations.iter().take(if shares_machine && probe.searches_by_tcp() { usize::MAX } else { 1 });
         let by_tcp: Vec<_> = by_tcp.filter(|_| uses_tcp).copied().map(Endpoint::tcp).collect();
@@ -477,21 +474,12 @@ impl Detector {
             probe.handle_witness(round);
         }
         self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), None);
-        // Witnesses search no absent machines for others.
+        // Without an address, a witness pings only a peer that has answered it. That spares its ARP table.
         let address = is_expected.then_some(address);
         for &transport in self.transports().iter().filter(|_| needs_witnesses) {
             let to = witnesses.iter().map(|&address| Endpoint { address, transport });
             self.send(to.collect(), Body::PingRequest { target: id, address, transport, round });
         }
-    }
-
-    /// Returns the addresses of random living peers, other than the suspect.
-    fn witnesses(&mut self, suspect: NodeId) -> Vec<SocketAddr> {
-        let others = around(self.peers.alive(), NodeId(self.random.u64(..))).filter(|id| *id != suspect);
-        let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
-        self.random.shuffle(&mut candidates);
-        candidates.sort_by_key(|id| self.probes.contains_key(id));
-        candidates.iter().filter_map(|id| self.peers.get(*id)?.route.address()).take(WITNESSES).collect()
     }
 
     // The ring
@@ -514,12 +502,14 @@ impl Detector {
         let disputed = other.and_then(|other| self.peers.ids().find(|id| own.differs_only_in(other, id.0)));
         self.sweep_position = self.peers.next(self.sweep_position).unwrap_or(self.id);
         let swept = self.peers.get(self.sweep_position);
-        let is_living = swept.is_some_and(|peer| !peer.is_dead() && peer.liveness().is_some());
+        let is_probed_in_turn = swept.is_some_and(|peer| !peer.is_dead() && peer.liveness().is_some());
         let is_silent =
             swept.is_some_and(|peer| peer.liveness() == Some(Liveness::Unanswered) || peer.route.lacks_udp());
         // If the lists differ in several members, some may have no observer. They are probed in turn, as in
         // SWIM.
-        if let Some(id) = disputed.or_else(|| (other.is_some() && is_living).then_some(self.sweep_position)) {
+        if let Some(id) =
+            disputed.or_else(|| (other.is_some() && is_probed_in_turn).then_some(self.sweep_position))
+        {
             self.start_probe(id);
         }
         let dead =
@@ -560,7 +550,7 @@ impl Detector {
     // Sending
 
     fn ping_once(&mut self, ids: &[NodeId]) {
-        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_TCP_RARITY) == 0;
+        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
         let mut destinations = Vec::new();
         for peer in ids.iter().filter_map(|id| self.peers.get(*id)) {
             let addresses = peer.route.destinations(self.options.port, Search::Addresses);

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     ops::Bound,
 };
 
@@ -13,6 +13,11 @@ use crate::{
     message::{Conclusion, Description, NodeId, Revision},
     route::{Location, Route},
 };
+
+/// Witnesses in each round.
+pub(crate) const WITNESSES: usize = 2;
+/// Number of members among which witnesses are chosen that are not suspects themselves.
+const WITNESS_CANDIDATES: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -129,6 +134,20 @@ impl Peers {
                 _ => _ = self.hosts.remove(host),
             }
         }
+    }
+
+    /// Returns the addresses of random living peers, other than `target`. Suspects are the last choice.
+    pub(crate) fn witnesses(
+        &self,
+        target: NodeId,
+        is_suspect: impl Fn(&NodeId) -> bool,
+        random: &mut fastrand::Rng,
+    ) -> Vec<SocketAddr> {
+        let others = around(&self.alive, NodeId(random.u64(..))).filter(|id| *id != target);
+        let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
+        random.shuffle(&mut candidates);
+        candidates.sort_by_key(is_suspect);
+        candidates.iter().filter_map(|id| self.get(*id)?.route.address()).take(WITNESSES).collect()
     }
 
     /// Returns the peer that follows an id, whatever its liveness.

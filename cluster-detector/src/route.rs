@@ -129,7 +129,7 @@ impl Route {
             Search::None if self.address.is_some() => return destinations,
             Search::None | Search::Addresses => {}
             Search::Ports { round } => {
-                // A probe begins the search in its round 3.
+                // The first ports are the most likely ones, and the search usually begins in round 3.
                 let step = u16::try_from(round.wrapping_add(1) % u32::from(PORTS / PORTS_PER_ROUND))
                     .unwrap_or_default();
                 let first = first_port.saturating_add(step * PORTS_PER_ROUND);

@@ -94,7 +94,7 @@ pub struct Protocol {
     /// Whether the local node has seeds. Then it uses unicast for all daemons.
     has_seeds: bool,
     /// Whether the daemon has sent [`Content::Listening`] to all.
-    has_listened: bool,
+    has_sent_listening: bool,
     destinations: Destinations,
     schedule: Schedule,
     /// Current request for the member list.
@@ -126,7 +126,7 @@ impl Protocol {
             port: config.port,
             advertised_port: config.advertised_port.unwrap_or(config.port),
             has_seeds: !config.unicast.is_empty(),
-            has_listened: false,
+            has_sent_listening: false,
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
             fetch: None,
@@ -425,14 +425,16 @@ impl Protocol {
     pub fn poll_transmit(&mut self, now: Now) -> Vec<Transmit> {
         let mut transmits = Vec::new();
         while let Some((to, header)) = self.neighbours.poll_transmit(now.instant) {
-            transmits.extend(self.greeting(Recipients::Daemon(to), header));
+            transmits.extend(self.heartbeat_with_header(Recipients::Daemon(to), header));
         }
         if !self.is_announced() {
-            // Heartbeats can be rare. The challenges of all daemons are sooner, and contain their heartbeats.
-            if self.is_authenticated() && !self.has_seeds && !std::mem::replace(&mut self.has_listened, true)
+            // Heartbeats can be rare. This datagram makes each daemon send a challenge, with its heartbeat.
+            if self.is_authenticated()
+                && !self.has_seeds
+                && !std::mem::replace(&mut self.has_sent_listening, true)
             {
                 let header = self.neighbours.next_header();
-                transmits.extend(self.greeting(Recipients::Configured(Vec::new()), header));
+                transmits.extend(self.heartbeat_with_header(Recipients::Configured(Vec::new()), header));
             }
             return transmits;
         }
@@ -469,7 +471,7 @@ impl Protocol {
     }
 
     /// Returns a heartbeat with a header. Unlike other messages, it needs no name of the local node.
-    fn greeting(&self, to: Recipients, header: Header) -> Option<Transmit> {
+    fn heartbeat_with_header(&self, to: Recipients, header: Header) -> Option<Transmit> {
         let sender = self.local.name.clone().or_else(|| NAMELESS.parse().ok())?;
         let (cluster, incarnation) =
             (Some(Cow::Borrowed(&*self.local.cluster)), Some(self.local.incarnation));

@@ -222,13 +222,14 @@ fn idle_sessions_stay_only_for_the_given_addresses_also_if_both_sides_began_one(
 fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session() {
     let mut pair = Pair::new();
     assert!(pair.is_connected());
-    let (_, initiation) = pair.recorded[0].clone();
     for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {
-        pair.daemons[1].send(Endpoint::udp((Ipv4Addr::new(10, 1, 0, 1), port).into()), b"ping", pair.now);
+        let absent = Endpoint::udp((Ipv4Addr::new(10, 1, 0, 1), port).into());
+        pair.daemons.iter_mut().for_each(|daemon| daemon.send(absent, b"ping", pair.now));
+        let (_, initiation) = pair.daemons[0].poll_transmit().unwrap();
         assert_eq!(pair.receive(1, &initiation), Ok(None));
     }
-    let Sessions { initiated, initiated_to, responded, transmits, .. } = &mut pair.daemons[1];
-    assert_eq!([initiated.len(), initiated_to.len(), responded.len()], [HANDSHAKES_MAX, HANDSHAKES_MAX, 0]);
+    let Sessions { initiated, initiated_to, responded, responses, transmits, .. } = &mut pair.daemons[1];
+    assert_eq!([initiated.len(), initiated_to.len(), responded.len(), responses.len()], [HANDSHAKES_MAX; 4]);
     transmits.clear();
     assert!(pair.is_connected());
     pair.restart(0);
@@ -264,4 +265,15 @@ fn answers_follow_a_daemon_that_moves_and_its_old_address_gets_a_new_handshake()
     pair.send(0, "ping");
     let mut sent = std::iter::from_fn(|| pair.daemons[0].poll_transmit());
     assert!(sent.any(|(to, datagram)| to == address(1) && split(&datagram).unwrap().0 == INITIATION));
+}
+
+#[test]
+fn a_copy_of_an_initiation_receives_the_same_response() {
+    let mut pair = Pair::new();
+    let initiation = pair.seal("m");
+    let [first, second] = [(); 2].map(|()| {
+        assert_eq!(pair.receive(1, &initiation), Ok(None));
+        pair.daemons[1].poll_transmit().unwrap()
+    });
+    assert_eq!(first, second);
 }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::Reason;
+use cluster_core::{Member, Reason};
 use cluster_detector::PORTS;
 use cluster_sdk::{
     ConfigDuration, Secret,
@@ -17,7 +17,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 /// Attribute with the address of a failure detector. Any strategy can report it, or carry that of `advertise`.
-pub(crate) const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
+pub(super) const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Next to the port of Serf, and below the ports that kernels choose for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
 /// With less, a round of the probe would be shorter than the usual delays of a scheduler.
@@ -102,4 +102,9 @@ impl FailureDetectorConfig {
         }
         errors
     }
+}
+
+/// Returns the address in the attribute `failure_detector` of a member.
+pub(crate) fn advertised_address(member: &Member) -> Option<SocketAddr> {
+    member.attributes.get(ADVERTISE_ATTRIBUTE)?.parse().ok()
 }

@@ -67,7 +67,7 @@ pub use self::{
     validate::validate,
 };
 pub(crate) use self::{
-    failure_detector::ADVERTISE_ATTRIBUTE,
+    failure_detector::advertised_address,
     inline::inline,
     load::{check_json, pin_and_validate, read},
     node::{ATTRIBUTES_MAX, attribute_error, description_bytes},

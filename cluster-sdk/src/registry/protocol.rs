@@ -252,7 +252,8 @@ impl Protocol {
             if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
             } else {
-                living.push(node.clone().with_lease(self.entry_ttl()));
+                // A store may list an expired entry until the next heartbeat of another node, as `postgres` does.
+                living.push(node.clone().with_lease(self.entry_ttl() + self.interval));
             }
             self.peers.insert(node.name().clone(), (node, now));
         }

@@ -309,6 +309,22 @@ fn a_description_that_was_overtaken_changes_nothing() {
 }
 
 #[test]
+fn a_lost_description_is_repaired_although_the_link_to_the_predecessor_is_broken() {
+    // Node 1 is the predecessor of node 0 with some of the seeds.
+    for mut cluster in (0..20).map(|seed| Detectors::new(seed, 4)) {
+        cluster.blocked.extend([(0, 1), (1, 0)]);
+        cluster.run_for(ms(5_000));
+        cluster.blocked.insert((3, 0));
+        cluster.describe(3, "new", false);
+        cluster.run_for(ms(200));
+        cluster.blocked.remove(&(3, 0));
+        cluster.run_for(ms(5_000));
+        assert!(cluster.findings.iter().any(|finding| (finding.observer, finding.subject) == (0, 3)));
+        assert_eq!(conclusions(&cluster), []);
+    }
+}
+
+#[test]
 fn five_hundred_listed_nodes_never_answer() {
     check_absent_members(500);
 }

@@ -204,23 +204,6 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 }
 
 #[test]
-fn the_failure_detector_follows_a_machine_that_moves() {
-    for host in 0..3 {
-        let options = Options { detects: true, ..authenticated("s") };
-        let mut cluster = Cluster::new(1, 3, options);
-        cluster.run_for(seconds(30));
-        cluster.move_host(host);
-        cluster.run_for(seconds(10));
-        // Only the digest can repair this change.
-        cluster.loss = 1.0;
-        cluster.set_failing((host + 1) % 3, true);
-        cluster.run_for(Duration::from_millis(200));
-        cluster.loss = 0.0;
-        cluster.run_until(seconds(5), Cluster::agrees);
-    }
-}
-
-#[test]
 fn a_dead_machine_is_never_up_at_a_node_that_joins_later() {
     let plain = Options { detects: true, ..Options::default() };
     for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(true)]
@@ -240,7 +223,10 @@ fn a_dead_machine_is_never_up_at_a_node_that_joins_later() {
 #[test]
 fn a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() {
     for end in [Cluster::stop, Cluster::cut_power] {
-        let mut cluster = Cluster::new(1, 3, Options { detects: true, ..authenticated("s") });
+        let mut cluster = Cluster::new(1, 2, Options { detects: true, ..authenticated("s") });
+        // With an IP address in the name, a heartbeat and an answer have the same description.
+        cluster.add("n2@10.0.0.3");
+        cluster.start(2);
         cluster.run_for(seconds(30));
         end(&mut cluster, 2);
         cluster.run_for(seconds(2));

@@ -9,19 +9,18 @@ use cluster_sdk::Check;
 
 use crate::{
     cli::output::few,
-    config::{ADVERTISE_ATTRIBUTE, FailureDetectorConfig},
+    config::{FailureDetectorConfig, advertised_address},
     controller::test_paths,
 };
 
 const NAME: &str = "failure detector";
-const INBOUND: &str = "from it to this machine";
 
 /// Members that share a check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Group {
     cause: Option<Cause>,
-    /// Whether the cause is often intended, so that it is only a warning.
-    is_usual: bool,
+    /// Whether the check only warns, because the cause is often intended.
+    is_warning: bool,
     port: u16,
 }
 
@@ -30,18 +29,25 @@ struct Group {
 enum Cause {
     NoAddress,
     /// The local daemon listens only at a loopback address.
-    Bind,
+    LoopbackBind,
     /// The daemon of the member answers the local one, but not at its address.
-    Address,
+    WrongAddress,
     OtherNode(NodeName),
     NoListener,
-    Unreadable,
+    OtherSecret,
     Rejected,
     Silent,
-    /// A protocol fails from the local machine, to it, or in both directions.
-    Blocked(Transport, &'static str),
+    Blocked(Transport, Direction),
     /// All paths pass, but the daemon has another result.
-    Result(&'static str),
+    OtherResult(&'static str),
+}
+
+/// Direction in which a protocol fails, as seen from the local machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Direction {
+    Both,
+    Inbound,
+    Outbound,
 }
 
 /// Tests the members that the failure detector watches. Members with the same cause share a check.
@@ -52,8 +58,7 @@ pub(super) async fn check(
 ) -> Vec<Check> {
     // The daemon may use a mapping of a NAT instead of the advertised address, which has to work too.
     let address = |known: &Explanation| {
-        let advertised =
-            known.member.as_ref().and_then(|it| it.attributes.get(ADVERTISE_ATTRIBUTE)?.parse().ok());
+        let advertised = known.member.as_deref().and_then(advertised_address);
         Some((known.name.clone(), known.failure_detector_address.map(|used| advertised.unwrap_or(used))?))
     };
     let peers: BTreeMap<NodeName, SocketAddr> = explanations.values().filter_map(address).collect();
@@ -69,8 +74,8 @@ pub(super) async fn check(
         let (address, is_alive) = (peers.get(name), known.failure_detector == Some(Liveness::Alive));
         let is_bound = config.bind.is_some_and(|bind| bind.is_loopback());
         let cause = match results.get(name) {
-            _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::Bind),
-            Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::Address),
+            _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::LoopbackBind),
+            Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
             // The members share a machine, and another one has the first port.
             Some((Paths { other_node: Some(other), .. }, _))
                 if other == local || explanations.contains_key(other) =>
@@ -83,23 +88,23 @@ pub(super) async fn check(
         };
         // A listed node may not have started yet, and a node with libcluster has no daemon.
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
-        let is_usual = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
+        let is_warning = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
             && (cause == Some(Cause::NoListener) || (cause == Some(Cause::Silent) && !is_up));
         let port = address.filter(|_| cause.is_some()).map_or_else(|| config.port.get(), SocketAddr::port);
-        let is_usual_address =
+        let is_in_name =
             |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
-        let address = address.filter(|it| !is_usual_address(it)).map(|address| format!(" at {address}"));
+        let address = address.filter(|it| !is_in_name(it)).map(|address| format!(" at {address}"));
         let shown = format!("{name}{}", address.unwrap_or_default());
-        groups.entry(Group { cause, is_usual, port }).or_default().push(shown);
+        groups.entry(Group { cause, is_warning, port }).or_default().push(shown);
     }
-    let check = |(Group { cause, is_usual, port }, names): (Group, Vec<String>)| {
+    let check = |(Group { cause, is_warning, port }, names): (Group, Vec<String>)| {
         let Some(cause) = cause else {
             let details = format!("{} of {} members answer", names.len(), explanations.len());
             return Check::pass(NAME, format!("{details} by UDP and TCP, in both directions"));
         };
         let (reason, names) = (cause.reason(config, port), Vec::from_iter(names.iter().map(String::as_str)));
         let (details, fix) = (format!("{}: {reason}", few(&names)), reason.help().unwrap_or_default());
-        if is_usual { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
+        if is_warning { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
     };
     groups.into_iter().map(check).collect()
 }
@@ -109,7 +114,7 @@ fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> 
         return Some(match (&paths.other_node, port) {
             (Some(other), _) => Cause::OtherNode(other.clone()),
             (None, Some(PortState::Closed)) => Cause::NoListener,
-            (None, Some(PortState::Open)) => Cause::Unreadable,
+            (None, Some(PortState::Open)) => Cause::OtherSecret,
             (None, Some(PortState::Rejected)) => Cause::Rejected,
             (None, None) => Cause::Silent,
         });
@@ -117,19 +122,19 @@ fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> 
     let blocked = [Transport::Udp, Transport::Tcp].into_iter().find_map(|transport| {
         let direction = match (paths.outbound.contains(&transport), paths.inbound.contains(&transport)) {
             (true, true) => return None,
-            (false, true) => "from this machine to it",
-            (true, false) => INBOUND,
-            (false, false) => "between it and this machine",
+            (false, true) => Direction::Outbound,
+            (true, false) => Direction::Inbound,
+            (false, false) => Direction::Both,
         };
         Some(Cause::Blocked(transport, direction))
     });
-    blocked.or_else(|| liveness.filter(|it| *it != Liveness::Alive).map(|it| Cause::Result(it.as_str())))
+    blocked.or_else(|| liveness.filter(|it| *it != Liveness::Alive).map(|it| Cause::OtherResult(it.as_str())))
 }
 
 impl Cause {
     fn reason(&self, config: &FailureDetectorConfig, port: u16) -> Reason {
         let allow = |protocols| {
-            if let Self::Blocked(_, INBOUND) = self {
+            if let Self::Blocked(_, Direction::Inbound) = self {
                 return match config.advertise {
                     Some(address) => {
                         format!("correct `advertise`, or publish and allow {address} for {protocols}")
@@ -150,11 +155,11 @@ impl Cause {
                 "no IP address is known, because its host name does not resolve".to_owned(),
                 "add the name to DNS, or set `addresses` in its [node]".to_owned(),
             ),
-            Self::Bind => (
-                "it cannot reach this daemon, which listens only at a loopback address".to_owned(),
+            Self::LoopbackBind => (
+                "the node cannot reach this daemon, which listens only at a loopback address".to_owned(),
                 "remove `bind` from [failure_detector]".to_owned(),
             ),
-            Self::Address => (
+            Self::WrongAddress => (
                 "its daemon runs, but does not answer at its address".to_owned(),
                 format!("correct its `advertise`, `addresses` or name, or allow and publish its port {port} for UDP and TCP"),
             ),
@@ -169,23 +174,35 @@ impl Cause {
                      without a daemon, set `failure_detector = false` in the topology"
                 ),
             ),
-            Self::Unreadable => (
+            Self::OtherSecret => (
                 "its port is open, but the daemon does not answer".to_owned(),
-                "give it the same secret in [failure_detector] and the same `cluster`, unless it is frozen".to_owned(),
+                "unless its daemon is frozen, give it the same secret in [failure_detector] and the same `cluster`".to_owned(),
             ),
             Self::Rejected => ("a firewall rejects the packets".to_owned(), allow("UDP and TCP")),
             Self::Silent => (
                 "its machine answers neither UDP nor TCP".to_owned(),
                 format!("start the machine, or {}", allow("UDP and TCP")),
             ),
-            Self::Blocked(Transport::Udp, direction) => (format!("UDP does not pass {direction}"), allow("UDP")),
-            Self::Blocked(Transport::Tcp, direction) => (format!("TCP does not pass {direction}"), allow("TCP")),
-            Self::Result(liveness) => (
-                format!("it answers this command, but is `{liveness}` for the daemon"),
+            Self::Blocked(transport, direction) => {
+                let protocol = if *transport == Transport::Udp { "UDP" } else { "TCP" };
+                (format!("{protocol} does not pass {}", direction.describe()), allow(protocol))
+            }
+            Self::OtherResult(liveness) => (
+                format!("the node answers `doctor`, but the local daemon shows it as `{liveness}`"),
                 "run the command again; if the result stays, check that the path carries packets of 1,280 bytes"
                     .to_owned(),
             ),
         };
         Reason::new(message).with_help(help)
+    }
+}
+
+impl Direction {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Both => "between the node and this machine",
+            Self::Inbound => "from the node to this machine",
+            Self::Outbound => "from this machine to the node",
+        }
     }
 }

@@ -9,7 +9,7 @@ use cluster_core::{Member, NodeName};
 use cluster_detector::Location;
 use tokio::{net::lookup_host, task::JoinSet};
 
-use crate::config::ADVERTISE_ATTRIBUTE;
+use crate::config::advertised_address;
 
 /// Maximum number of addresses of one member.
 const ADDRESSES_MAX: usize = 4;
@@ -67,7 +67,7 @@ impl Hosts {
         }
         let entry = self.members.entry(member.name.clone()).or_default();
         entry.is_expected = member.is_up();
-        entry.location.advertised = member.attributes.get(ADVERTISE_ATTRIBUTE).and_then(|it| it.parse().ok());
+        entry.location.advertised = advertised_address(member);
         let has_changed = entry.hosts != hosts;
         if has_changed {
             entry.location.hosts = hosts.iter().filter_map(|host| host.parse().ok()).collect();

@@ -23,7 +23,7 @@ use crate::{clock, config::FailureDetectorConfig, status::Counters};
 
 /// Suggested fix for a member that is up, and does not answer.
 pub(crate) const UNWATCHED_HELP: &str =
-    "its death will be noticed late; `cluster-host doctor` finds the cause";
+    "the death of such a node is noticed late; `cluster-host doctor` finds the cause";
 /// Suggested fix for a member that answers only by TCP.
 pub(crate) const ONLY_TCP_HELP: &str = "UDP does not pass; allow the port of the failure detector for UDP";
 

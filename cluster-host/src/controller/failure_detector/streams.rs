@@ -143,3 +143,22 @@ pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<Po
         Err(_) => Some(PortState::Closed),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_connections_of_one_machine_do_not_keep_out_another_one() {
+        let (listener, mut streams) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Streams::new());
+        let many = (1..=300).map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        let (other, mut clients) = (SocketAddr::from(([10, 0, 0, 2], 1)), Vec::new());
+        for from in many.chain([other]) {
+            clients.push(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+            streams.accept(listener.accept().await.unwrap().0, from);
+        }
+        assert!(streams.queues.contains_key(&other));
+    }
+}
