@@ -85,6 +85,7 @@ test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul,
 	scripts/setup-tests.sh workflows
 	$(CARGO) fetch --locked
 	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real workflows
+	scripts/test.sh test-netsplits:namespaces,ip,nft,python3,openssl
 
 .PHONY: test-all
 test-all: test lint test-long test-real sim ## Run test, lint, test-long, test-real and sim
@@ -202,6 +203,13 @@ test-elixir-real: debug
 	cd "$(TARGET)/real/elixir"; \
 	mix compile --warnings-as-errors; \
 	"$(CURDIR)/scripts/isolated.sh" mix test --include real
+
+# `make test-real` includes it.
+.PHONY: test-netsplits
+test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay
+test-netsplits: debug ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
+	scripts/setup-tests.sh real
+	PATH=$$(realpath "$(TARGET)/real/beam/bin"):$$PATH python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 # The plugin has its own Cargo workspace, so the other checks do not include it.
 .PHONY: ec2

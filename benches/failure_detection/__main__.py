@@ -15,7 +15,7 @@ steps:
             blip, outage      reports if a node has no network for 0.5 s, or for 3 s
   join                        time of a join with seeds after 200 replacements, in new clusters
   cases                       faults of real networks, each in a small cluster of its own
-  beam                        power loss among five Elixir nodes, next to `nodedown` of Erlang
+  beam                        power loss among five Elixir nodes, with and without `disconnect_after`
 
 In `join` and in the cases that need seeds, the set-up gossip uses a seed. With --test, the cases are tests: Serf does
 not run, no result is saved, and the exit code is 1 if a case fails.
@@ -39,7 +39,7 @@ import suite
 from cases import CASES, faketime_library
 from cluster import Cluster, CommandError, NodeError, end_with_parent
 from network import NODES_MAX, neighbours_max, nftables
-from setups import ROOT, SETUPS
+from setups import BEAM_SETUPS, ROOT, SETUPS
 
 # Progress of a set-up that has ended, so that the others do not wait for it.
 ENDED = 1000
@@ -82,7 +82,7 @@ def parse_arguments():
         return Path(text).absolute()
 
     all_steps = [*steps.GROUPS, "join", "cases", "beam"]
-    setup_names = [name for name in SETUPS if name != "beam"]
+    setup_names = [name for name in SETUPS if name not in BEAM_SETUPS]
     parser.add_argument(
         "--steps",
         help="steps or groups (default: all; with --cases, only the cases)",
@@ -127,7 +127,7 @@ def measure(options):
     if "cases" in names:
         outcomes.append(suite.measure(options))
     if "beam" in names:
-        outcomes.append(run_together(options, ["beam"], report.BEAM_NODES, [steps.beam]))
+        outcomes.append(run_together(options, list(BEAM_SETUPS), report.BEAM_NODES, [steps.beam]))
     return all(outcomes)
 
 

@@ -96,7 +96,7 @@ def faketime_library():
 
 @case("Datagrams take 20 to 120 ms, and change their order", size=5)
 def jitter(trial):
-    delay = spawn([sys.executable, Path(__file__).with_name("delay.py"), "0.02", "0.12"], stdout=subprocess.PIPE)
+    delay = spawn([sys.executable, Path(__file__).with_name("delay.py"), "udp", "0.02", "0.12"], stdout=subprocess.PIPE)
     trial.resources.enter_context(delay)
     trial.resources.callback(delay.kill)
     delay.stdout.readline()

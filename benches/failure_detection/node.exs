@@ -1,7 +1,8 @@
 # An Elixir node of the benchmark. It prints the events of a subscriber, and `nodedown` of Erlang.
+# The argument is the option `failure_detector`.
 
-detector = if "--without-detector" in System.argv(), do: [], else: [failure_detector: true]
-options = [topologies: [bench: [strategy: "authenticated_gossip"]]] ++ detector
+{detector, _} = Code.eval_string(hd(System.argv()))
+options = [topologies: [bench: [strategy: "authenticated_gossip"]], failure_detector: detector]
 
 {:ok, _} = Application.ensure_all_started(:cluster_host)
 {:ok, _} = Supervisor.start_link([{ClusterHost, options}], strategy: :one_for_one)

@@ -48,7 +48,11 @@ ROWS = [
     Row("False `down`: three network outages of {duration:g} s", "blip", "false_downs", value_max=0),
     Row("`down` in three network outages of {duration:g} s", "outage", "false_downs"),
 ]
-BEAM_ROW = Row("Power loss, until all survivors report it", "beam", "seconds", " s", ratio_max=0.1)
+BEAM_ROWS = {
+    "beam": Row("`node_down` of a subscriber", "beam", "seconds", " s", ratio_max=0.1),
+    "beam-0": Row("`nodedown` with `disconnect_after: 0`", "beam", "nodedown_seconds", " s", ratio_max=0.05),
+    "beam-3000": Row("`nodedown` with `disconnect_after: 3_000`", "beam", "nodedown_seconds", " s", ratio_max=0.1),
+}
 
 
 def render(results):
@@ -128,9 +132,12 @@ def case_notes(results):
 
 
 def beam_table(results):
-    ours, theirs = (results.figure("beam", BEAM_NODES, "beam", field) for field in ("seconds", "nodedown_seconds"))
-    line = [BEAM_ROW.label, cell(BEAM_ROW, ours, theirs), format_figure(theirs, BEAM_ROW.unit), goal(BEAM_ROW)]
-    return table([f"{BEAM_NODES} Elixir nodes", "`node_down` of a subscriber", "`nodedown` of Erlang", "Goal"], [line])
+    tick = results.figure("beam", BEAM_NODES, "beam", "nodedown_seconds")
+    lines = [
+        [row.label, cell(row, results.figure(setup, BEAM_NODES, "beam", row.field), tick), format_figure(tick, row.unit), goal(row)]
+        for setup, row in BEAM_ROWS.items()
+    ]
+    return table([f"Power loss among {BEAM_NODES} Elixir nodes", "At all survivors", "`nodedown` by Erlang's tick", "Goal"], lines)
 
 
 def cell(row, ours, theirs, has_goal=True, is_valid=True):

@@ -5,6 +5,8 @@ import math
 from collections import namedtuple
 from statistics import median
 
+from setups import BEAM_SETUPS
+
 # If `is_lower_bound`, the wait ended at `value` without the expected events.
 Figure = namedtuple("Figure", "value is_lower_bound")
 
@@ -38,11 +40,11 @@ class Results:
         return self.steps.get((setup, size, step), [])
 
     def sizes(self):
-        return sorted({size for setup, size, _ in self.steps if setup != "beam"})
+        return sorted({size for setup, size, _ in self.steps if setup not in BEAM_SETUPS})
 
     def setups(self, size):
         """Returns the set-ups of `cluster-host` that have results for this size."""
-        return sorted({setup for setup, nodes, _ in self.steps if nodes == size} - {"serf", "beam"})
+        return sorted({setup for setup, nodes, _ in self.steps if nodes == size} - {"serf", *BEAM_SETUPS})
 
     def figure(self, setup, size, step, field):
         """Returns the median of a field, or None without results."""

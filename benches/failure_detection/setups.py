@@ -217,6 +217,7 @@ class Beam(Setup):
 
     events = re.compile(rb"^event (?P<kind>node_up|node_down|nodedown) " + NAME_PATTERN)
     kinds = {b"node_up": "up", b"node_down": "down", b"nodedown": "nodedown"}
+    detector = "true"
 
     def __init__(self, options, size, directory):
         super().__init__(options, size, directory)
@@ -230,8 +231,17 @@ class Beam(Setup):
         # An epmd that Erlang starts would outlive the benchmark. Idle schedulers spin by default.
         flags = "-start_epmd false +sbwt none +sbwtdcpu none +sbwtdio none"
         elixir = ["elixir", "--erl", flags, "--name", self.name(node), "--cookie", self.secret.encode().hex()]
-        switches = ["--without-detector"] if self.options.without_detector else []
-        return [["epmd"], [*elixir, "-pa", self.modules, Path(__file__).with_name("node.exs"), *switches]]
+        detector = "false" if self.options.without_detector else self.detector
+        return [["epmd"], [*elixir, "-pa", self.modules, Path(__file__).with_name("node.exs"), detector]]
 
 
-SETUPS = {"gossip": Gossip, "list": FixedList, "seed": Seed, "tcp": Tcp, "serf": Serf, "beam": Beam}
+class BeamClosing(Beam):
+    detector = "[disconnect_after: 0]"
+
+
+class BeamClosingLater(Beam):
+    detector = "[disconnect_after: 3_000]"
+
+
+BEAM_SETUPS = {"beam": Beam, "beam-0": BeamClosing, "beam-3000": BeamClosingLater}
+SETUPS = {"gossip": Gossip, "list": FixedList, "seed": Seed, "tcp": Tcp, "serf": Serf, **BEAM_SETUPS}

@@ -20,6 +20,9 @@ SETTLE_SECONDS = 5
 # Serf reports a death after at most 14 s, and Erlang after at most 75 s.
 DEATH_SECONDS_MAX = 25
 NODEDOWN_SECONDS_MAX = 90
+BEAM_DEATHS = 3
+# The time of Erlang's tick depends on the position of a death in this interval.
+TICK_INTERVAL_SECONDS = 15
 CHANGE_SECONDS_MAX = 5
 RECOVERY_SECONDS_MAX = 60
 CHANGES = 5
@@ -258,14 +261,18 @@ def replace(cluster, nodes, addresses):
 
 
 def beam(cluster, _options):
-    victim = random.choice(cluster.nodes)
-    events = [cluster.first_events[kind, victim] for kind in ("down", "nodedown")]
-    survivors = len(cluster.nodes) - 1
-    began = now()
-    with cluster.network.isolated(victim):
-        cluster.wait(NODEDOWN_SECONDS_MAX, lambda: all(len(times) == survivors for times in events))
-    seconds, nodedown = (max(times.values()) - began if len(times) == survivors else None for times in events)
-    yield dict(seconds=seconds, nodedown_seconds=nodedown, limit=NODEDOWN_SECONDS_MAX)
+    for _ in range(BEAM_DEATHS):
+        victim = random.choice(cluster.nodes)
+        events = [cluster.first_events[kind, victim] for kind in ("down", "nodedown")]
+        survivors = len(cluster.nodes) - 1
+        began = now()
+        with cluster.network.isolated(victim):
+            cluster.wait(NODEDOWN_SECONDS_MAX, lambda: all(len(times) == survivors for times in events))
+        seconds, nodedown = (max(times.values()) - began if len(times) == survivors else None for times in events)
+        yield dict(seconds=seconds, nodedown_seconds=nodedown, limit=NODEDOWN_SECONDS_MAX)
+        cluster.wait(random.uniform(1, TICK_INTERVAL_SECONDS))
+        cluster.wait_until_complete(RECOVERY_SECONDS_MAX)
+        cluster.begin_measurement()
 
 
 def victims(cluster, count):

@@ -31,6 +31,9 @@ pub struct Explanation {
     pub failure_detector_address: Option<SocketAddr>,
     /// Whether the daemon answers the failure detector only by TCP, because UDP does not pass.
     pub answers_only_by_tcp: bool,
+    /// What `disconnect_after` does with the connection of a member that does not answer, as a sentence; null
+    /// without that option.
+    pub disconnect: Option<String>,
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub damped_until: Option<SystemTime>,

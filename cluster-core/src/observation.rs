@@ -24,7 +24,8 @@ pub enum Liveness {
     Unreachable,
     /// The machine refuses connections to the daemon. A member whose connection is up stays up.
     Stopped,
-    /// The machine accepts connections to the daemon, but the daemon does not answer.
+    /// The machine accepts connections to the daemon, but the daemon does not answer. Or the daemon answers, and
+    /// its Erlang node does not.
     Frozen,
 }
 
@@ -82,8 +83,8 @@ impl Liveness {
                 ReasonCode::Stopped.because("the failure detector finds that its daemon has ended")
             }
             Self::Frozen => ReasonCode::Frozen
-                .because("the failure detector finds that its daemon does not answer")
-                .with_help("if the daemon is not frozen, check its secret"),
+                .because("the failure detector finds that the node or its daemon does not answer")
+                .with_help("if neither is frozen, check the secret of the daemon"),
         })
     }
 }

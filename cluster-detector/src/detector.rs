@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Time without any message after which a node sends no heartbeats. So a heartbeat shows both directions.
 const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
@@ -39,11 +39,11 @@ const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
 pub struct Detector {
-    options: Options,
-    id: NodeId,
+    pub(crate) options: Options,
+    pub(crate) id: NodeId,
     local: Description,
     version: u64,
-    peers: Peers,
+    pub(crate) peers: Peers,
     probes: BTreeMap<NodeId, Probe>,
     unprobed: Unprobed,
     /// End of the time in which TCP is used too.
@@ -60,7 +60,7 @@ pub struct Detector {
     /// Messages to all members, each with the number of copies that are left.
     broadcasts: Vec<(Body, u8)>,
     /// Time of the last message of any node.
-    received_at: Instant,
+    pub(crate) received_at: Instant,
     heartbeat_at: Instant,
     round_at: Option<Instant>,
     random: fastrand::Rng,
@@ -192,7 +192,7 @@ impl Detector {
     /// differ.
     pub fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
         let Message { sender, incarnation, digest, body } = message;
-        if sender == self.id {
+        if sender == self.id || matches!(body, Body::Guard(_)) {
             return;
         }
         self.received_at = now;
@@ -278,7 +278,7 @@ impl Detector {
 
     fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
         match body {
-            Body::Heartbeat => {}
+            Body::Heartbeat | Body::Guard(_) => {}
             Body::Ping { description, relay_to } => {
                 self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
                 if NodeId::of(description.node.name()) == sender {
@@ -371,12 +371,9 @@ impl Detector {
         let id = NodeId::of(description.node.name());
         let is_current = |peer: &&mut Peer| !description.revision.is_before(peer.revision);
         let Some(peer) = self.peers.get_mut(id).filter(is_current) else { return };
-        peer.revision = description.revision;
-        let incarnation = description.node.incarnation().or(peer.incarnation);
-        (peer.incarnation, peer.has_left) = (incarnation, description.node.has_left());
-        peer.outlives_daemon = description.outlives_daemon && !peer.has_left;
         self.has_revival |= peer.is_dead();
-        self.observe(id, description.version(), Observation::Alive(description.node));
+        let (version, observation) = (description.version(), peer.describe(description));
+        self.observe(id, Liveness::Alive, version, observation);
     }
 
     /// Ends the suspicion of a living peer.
@@ -388,8 +385,8 @@ impl Detector {
         }
     }
 
-    fn observe(&mut self, id: NodeId, version: u64, observation: Observation) {
-        if self.peers.set_liveness(id, observation.liveness(), version)
+    fn observe(&mut self, id: NodeId, liveness: Liveness, version: u64, observation: Observation) {
+        if self.peers.set_liveness(id, liveness, version)
             && let Some(peer) = self.peers.get(id)
         {
             self.outputs.push_back(Output::Observed(peer.name.clone(), observation));
@@ -397,6 +394,18 @@ impl Detector {
     }
 
     // Probes
+
+    /// Probes a peer. The probe of a dead peer starts again, because it would end soon.
+    pub(crate) fn probe_again(&mut self, id: NodeId, now: Instant) {
+        self.probes.retain(|other, _| *other != id || self.peers.alive().contains(&id));
+        self.start_probe(id);
+        self.finish(now);
+    }
+
+    /// Whether the machine of a peer has answered the current probe.
+    pub(crate) fn has_reached_machine(&self, id: NodeId) -> bool {
+        self.probes.get(&id).is_some_and(Probe::has_port)
+    }
 
     fn start_probe(&mut self, id: NodeId) {
         if let Entry::Vacant(entry) = self.probes.entry(id) {
@@ -428,7 +437,7 @@ impl Detector {
                 peer.incarnation = incarnation;
             }
             let dead = Observation::Dead { conclusion: liveness, incarnation };
-            self.observe(id, 0, if liveness.is_dead() { dead } else { Observation::Unanswered });
+            self.observe(id, liveness, 0, if liveness.is_dead() { dead } else { Observation::Unanswered });
             if is_alerting {
                 self.broadcast(Body::Alert { target: id, conclusion: Conclusion { liveness, incarnation } });
             }
@@ -564,7 +573,7 @@ impl Detector {
         self.send(to, Body::Ping { description: self.local.clone(), relay_to });
     }
 
-    fn transports(&self) -> &'static [Transport] {
+    pub(crate) fn transports(&self) -> &'static [Transport] {
         if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
     }
 
@@ -574,16 +583,13 @@ impl Detector {
 
     /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
     fn send_copy(&mut self, body: Body, copies: u8) {
-        let endpoints =
-            |address| self.transports().iter().map(move |it| Endpoint { address, transport: *it });
-        let addresses = self.addresses().flat_map(endpoints).collect();
         if copies > 1 {
             self.broadcasts.push((body.clone(), copies - 1));
         }
-        self.send(addresses, body);
+        self.send(self.peers.endpoints(self.peers.alive(), self.transports()), body);
     }
 
-    fn send(&mut self, to: Vec<Endpoint>, body: Body) {
+    pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
         if !to.is_empty() {
             let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
             self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));

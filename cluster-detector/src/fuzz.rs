@@ -11,7 +11,7 @@ use std::{
 use cluster_core::Node;
 use cluster_datagram::{Endpoint, Sessions};
 
-use crate::{Description, Detector, Location, Message, Options, Output};
+use crate::{ConnectionTest, Description, Detector, Guard, Location, Message, Options, Output};
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 7950);
 /// Time between two datagrams.
@@ -26,6 +26,11 @@ pub fn failure_detector(mut input: &[u8]) {
     let mut detector = Detector::new(options, Description::new(node, false), now);
     detector.set_member(a.name(), Location::at(PEER.ip()), false, now);
     detector.set_member(b.name(), Location::at(PEER.ip()), false, now);
+    let mut guard = Guard::new(Duration::ZERO);
+    let test = ConnectionTest {
+        connected: vec![a.name().clone(), b.name().clone()],
+        silent: vec![b.name().clone()],
+    };
     let mut sessions = Sessions::new("shop", options.port, 1);
     sessions.set_secrets(&["secret"]);
     sessions.send(Endpoint::udp(PEER), b"", now);
@@ -36,10 +41,14 @@ pub fn failure_detector(mut input: &[u8]) {
         let from = if length % 2 == 0 { Endpoint::udp(PEER) } else { Endpoint::tcp(PEER) };
         assert!(!matches!(sessions.receive(from, record, now), Ok(Some(_))));
         if let Some(message) = Message::decode(record) {
+            guard.handle_message(&detector, from, &message, now);
             detector.handle_message(from, message, now);
         }
+        guard.request_dial(a.name(), false, now + STEP);
+        guard.advance(&mut detector, now);
         now += STEP;
         detector.handle_timeout(now);
+        guard.handle_test(&mut detector, Some(test.clone()), now);
         while let Some(output) = detector.poll_output() {
             if let Output::Send(_, message) = output {
                 assert_eq!(Message::decode(&message.encode()), Some(message));

@@ -20,7 +20,8 @@
 //!    by TCP, all pings and alerts use both protocols.
 //!
 //! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
-//! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network.
+//! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
+//! close the Erlang connections to a dead machine.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
@@ -32,6 +33,7 @@ mod detector;
 mod digest;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod guard;
 mod message;
 mod options;
 mod output;
@@ -42,6 +44,7 @@ mod route;
 
 pub use self::{
     detector::Detector,
+    guard::{ConnectionTest, Guard, GuardOutput},
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     options::Options,
     output::Output,

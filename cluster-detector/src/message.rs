@@ -26,6 +26,11 @@ pub struct Description {
     pub node: Node,
     /// Whether the application runs on while its daemon restarts. Then a stopped daemon has a grace period.
     pub outlives_daemon: bool,
+    /// Whether the node has stopped answering its own daemon. The other daemons report it as
+    /// [`Liveness::Frozen`].
+    pub is_frozen: bool,
+    /// Whether the daemon has a [`Guard`](crate::Guard).
+    pub is_guarded: bool,
     pub(crate) revision: Revision,
 }
 
@@ -84,6 +89,46 @@ pub(crate) enum Body {
         target: NodeId,
         conclusion: Conclusion,
     },
+    Guard(GuardMessage),
+}
+
+/// Message of one [`Guard`](crate::Guard) to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GuardMessage {
+    /// Request to test all connections.
+    Request {
+        poll: u32,
+        is_vote: bool,
+    },
+    Answer {
+        poll: u32,
+        summary: Summary,
+    },
+    /// Order to close all connections that leave a group.
+    Close {
+        group: Group,
+    },
+}
+
+/// Result of a test of connections. Its size does not depend on their number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) group: Group,
+    pub(crate) clearance: Clearance,
+}
+
+/// Digest of a set of nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Group(u64);
+
+/// Whether a node may be connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Clearance {
+    Clear,
+    /// The connection to this node may have been closed by its other end.
+    Stale(NodeId),
+    /// A connected node has no guard, so nothing is closed early, and no dial waits.
+    Unguarded,
 }
 
 /// Finding that one start of a node is dead.
@@ -114,6 +159,12 @@ impl NodeId {
     }
 }
 
+impl Group {
+    pub(crate) fn of(ids: impl Iterator<Item = NodeId>) -> Self {
+        Self(ids.fold(0, |sum, id| sum.wrapping_add(id.0)))
+    }
+}
+
 impl Revision {
     pub(crate) fn is_before(self, other: Self) -> bool {
         self.start == other.start && self.number < other.number
@@ -124,12 +175,13 @@ impl Description {
     /// Creates a description.
     #[must_use]
     pub fn new(node: Node, outlives_daemon: bool) -> Self {
-        Self { node, outlives_daemon, revision: Revision::default() }
+        Self { node, outlives_daemon, is_frozen: false, is_guarded: false, revision: Revision::default() }
     }
 
     /// Returns a number that changes with the description. It is never 0.
     pub(crate) fn version(&self) -> u64 {
-        (hash(self.node.entry_bytes()) ^ hash(self.node.name().as_str().as_bytes()).rotate_left(1)) | 1
+        let name = hash(self.node.name().as_str().as_bytes()).rotate_left(1 + u32::from(self.is_frozen));
+        (hash(self.node.entry_bytes()) ^ name) | 1
     }
 }
 

@@ -6,7 +6,8 @@ use std::{
     ops::Bound,
 };
 
-use cluster_core::{Liveness, NodeName};
+use cluster_core::{Liveness, NodeName, Observation};
+use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
@@ -20,10 +21,13 @@ pub(crate) const WITNESSES: usize = 2;
 const WITNESS_CANDIDATES: usize = 8;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties from the description")]
 pub(crate) struct Peer {
     pub(crate) name: NodeName,
     pub(crate) route: Route,
     pub(crate) outlives_daemon: bool,
+    pub(crate) is_frozen: bool,
+    pub(crate) is_guarded: bool,
     pub(crate) revision: Revision,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
@@ -60,6 +64,23 @@ impl Peer {
         self.liveness.is_some_and(Liveness::is_dead)
     }
 
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.liveness == Some(Liveness::Unreachable)
+    }
+
+    /// Takes over the description of a living node. Returns what the membership needs.
+    pub(crate) fn describe(&mut self, description: Description) -> Observation {
+        let Description { node, outlives_daemon, is_frozen, is_guarded, revision } = description;
+        (self.revision, self.is_frozen, self.is_guarded) = (revision, is_frozen, is_guarded);
+        (self.incarnation, self.has_left) = (node.incarnation().or(self.incarnation), node.has_left());
+        self.outlives_daemon = outlives_daemon && !self.has_left;
+        if is_frozen && !self.has_left {
+            Observation::Dead { conclusion: Liveness::Frozen, incarnation: self.incarnation }
+        } else {
+            Observation::Alive(node)
+        }
+    }
+
     /// Returns the conclusion, if the peer is dead.
     pub(crate) fn conclusion(&self) -> Option<Conclusion> {
         let liveness = self.liveness.filter(|liveness| liveness.is_dead())?;
@@ -92,6 +113,28 @@ impl Peers {
 
     pub(crate) fn dead(&self) -> &BTreeSet<NodeId> {
         &self.dead
+    }
+
+    /// Whether the last description of a node had [`Description::is_guarded`].
+    pub(crate) fn is_guarded(&self, name: &NodeName) -> bool {
+        self.get(NodeId::of(name)).is_some_and(|peer| peer.is_guarded)
+    }
+
+    /// Returns the living peers that have a guard, in the order of the ring.
+    pub(crate) fn guarded(&self) -> impl Iterator<Item = NodeId> {
+        self.alive.iter().copied().filter(|id| self.get(*id).is_some_and(|peer| peer.is_guarded))
+    }
+
+    /// Returns the addresses of these peers, with each transport.
+    pub(crate) fn endpoints<'a>(
+        &self,
+        ids: impl IntoIterator<Item = &'a NodeId>,
+        transports: &[Transport],
+    ) -> Vec<Endpoint> {
+        let addresses = ids.into_iter().filter_map(|id| self.get(*id)?.route.address());
+        addresses
+            .flat_map(|address| transports.iter().map(move |it| Endpoint { address, transport: *it }))
+            .collect()
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -162,6 +205,8 @@ impl Peers {
             name: name.clone(),
             route: Route::default(),
             outlives_daemon: false,
+            is_frozen: false,
+            is_guarded: false,
             revision: Revision::default(),
             incarnation: None,
             has_left: false,
@@ -186,6 +231,8 @@ impl Peers {
         }
         self.digest.replace(id.0, peer.version, version);
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
+        // The node may run on without its daemon.
+        peer.is_guarded &= liveness != Liveness::Stopped;
         for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {
             if is_in {
                 set.insert(id);

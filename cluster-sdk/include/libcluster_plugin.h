@@ -114,7 +114,7 @@ typedef struct {
     uint32_t (*connections_chunk)(const void *ctx, libcluster_bytes records);
     uint32_t (*connections_commit)(const void *ctx);
     void (*availability)(const void *ctx, uint32_t available, libcluster_reason reason);
-    /* For connectors: state of the local node, as JSON with `up`, and `name`, `incarnation`, `outlives_host` or `reason`,
+    /* For connectors: state of the local node, as JSON with `up`, and `name`, `incarnation`, `outlives_host`, `frozen` or `reason`,
      * `help`. */
     void (*local)(const void *ctx, libcluster_bytes node);
     /* The instance has ended. This must be its last call. */

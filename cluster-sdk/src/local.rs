@@ -60,6 +60,9 @@ pub struct LocalIdentity {
     /// Whether the node continues to run after the daemon stops. If so, strategies do not announce that it
     /// leaves.
     pub outlives_host: bool,
+    /// Whether the node has not answered for some seconds, but may continue. With the failure detector, the other
+    /// nodes show it as `down`, and keep their connections.
+    pub is_frozen: bool,
 }
 
 /// State of the local node, reported by a connector.
@@ -115,6 +118,8 @@ struct LocalReportJson {
     name: Option<NodeName>,
     incarnation: u64,
     outlives_host: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    frozen: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -156,7 +161,7 @@ impl LocalIdentity {
     /// Creates the identity of a node that ends with the daemon.
     #[must_use]
     pub fn new(name: NodeName, incarnation: u64) -> Self {
-        Self { name, incarnation, outlives_host: false }
+        Self { name, incarnation, outlives_host: false, is_frozen: false }
     }
 
     /// Sets [`outlives_host`](Self::outlives_host).
@@ -170,7 +175,8 @@ impl LocalIdentity {
 impl LocalReport {
     pub(crate) fn encode(self) -> Vec<u8> {
         let message = match self {
-            Self::Up(LocalIdentity { name, incarnation, outlives_host }) => LocalReportJson {
+            Self::Up(LocalIdentity { name, incarnation, outlives_host, is_frozen }) => LocalReportJson {
+                frozen: is_frozen,
                 up: true,
                 name: Some(name),
                 incarnation,
@@ -188,10 +194,10 @@ impl LocalReport {
 
     /// Returns `None` for invalid JSON, and for a node without a valid name.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let LocalReportJson { up, name, incarnation, outlives_host, reason, help } =
+        let LocalReportJson { up, name, incarnation, outlives_host, frozen, reason, help } =
             serde_json::from_slice(bytes).ok()?;
         if up {
-            Some(Self::Up(LocalIdentity { name: name?, incarnation, outlives_host }))
+            Some(Self::Up(LocalIdentity { name: name?, incarnation, outlives_host, is_frozen: frozen }))
         } else {
             let reason = Reason::from(reason);
             Some(Self::Down(match help {

@@ -17,7 +17,7 @@ defmodule ClusterHost do
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
-  | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options. |
+  | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Directory of plugin files, which the static program for Linux cannot load. Default: none; without a program in this package, that of the installed program. |

@@ -37,6 +37,8 @@
 -record(state, {
     options :: cluster_host_secret:hidden(options()),
     functions :: cluster_host_secret:hidden(map()),
+    %% Whether the option `disconnect_after` is set.
+    is_guarded :: boolean(),
     port :: port() | undefined,
     %% Name of this node at the last start of the process.
     local :: node() | undefined,
@@ -172,8 +174,11 @@ init({Given, Starter}) ->
     process_flag(trap_exit, true),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
+    IsGuarded = cluster_host_config:is_guarded(Options),
+    IsGuarded andalso cluster_host_guard:enable(),
     self() ! start,
     {ok, #state{
+        is_guarded = IsGuarded,
         starter = Starter,
         options = cluster_host_secret:hide(Options),
         functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
@@ -242,13 +247,15 @@ handle_info({nodeup, Node, _}, State) when Node =:= node() ->
     self() ! start,
     {noreply, State};
 handle_info({nodeup, Node, _}, State) ->
+    State#state.is_guarded andalso spawn(cluster_host_guard, complete_mesh, [Node]),
     send(#{type => connection_up, node => Node}, State),
     {noreply, forget(atom_to_binary(Node, utf8), State)};
 %% The distribution was stopped. The process starts again when the node has a name again.
 handle_info({nodedown, Node, _}, #state{local = Node, members = Members} = State) ->
     {noreply, lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{}))};
 handle_info({nodedown, Node, Info}, State) ->
-    send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info))}, State),
+    send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info), State)}, State),
+    is_map_key(atom_to_binary(Node, utf8), State#state.members) andalso cluster_host_visitors:log(Node, State#state.members),
     {noreply, set_suspect(atom_to_binary(Node, utf8), true, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
@@ -297,15 +304,21 @@ start(#state{members = Members} = State) ->
     Settings = [{args, Arguments}, {line, ?LINE_BYTES}, binary, exit_status | Unlimited],
     try
         Message = cluster_host_config:start_message(Options),
-        Running = Started#state{port = open_port({spawn_executable, Program}, Settings)},
-        send(Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}, Running),
-        Running
+        Port = open_port({spawn_executable, Program}, Settings),
+        send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
+        spawn_opt(fun() -> send_heartbeats(Port) end, [{priority, high}]),
+        Started#state{port = Port}
     catch
         error:Reason when is_atom(Reason) ->
             restart("cannot start ~ts: ~ts", [Program, file:format_error(Reason)], Started);
         error:Reason ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
     end.
+
+%% Shows that this node is not frozen, until the port is closed. The server cannot do that, because a busy node
+%% or a blocked log can delay it.
+send_heartbeats(Port) ->
+    send_to(Port, #{type => heartbeat}) andalso timer:sleep(?TICK_MS) =:= ok andalso send_heartbeats(Port).
 
 %% Returns the time when this node started, which is a number that grows with each start.
 incarnation() ->
@@ -361,6 +374,9 @@ kill(Port) ->
 send(_, #state{port = undefined}) ->
     false;
 send(Message, #state{port = Port}) ->
+    send_to(Port, Message).
+
+send_to(Port, Message) ->
     try
         port_command(Port, [cluster_host_json:encode(Message), $\n])
     catch
@@ -404,6 +420,9 @@ handle_message(#{<<"type">> := <<"started">>}, #state{starter = Starter} = State
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
     New = maps:from_list([{Name, Member} || #{<<"name">> := Name} = Member <- List]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));
+handle_message(#{<<"type">> := <<"close_connections">>, <<"nodes">> := Nodes}, State) ->
+    spawn_opt(cluster_host_guard, close, [lists:map(fun cluster_host_event:atom/1, Nodes)], [{priority, high}]),
+    State;
 handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = Requests} = State) ->
     Cancelled = [Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id],
     [exit(Pid, kill) || Pid <- Cancelled],
@@ -461,7 +480,8 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
         _ -> Continued
     end.
 
-reason(Reason) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
+reason(killed, #state{is_guarded = true}) -> <<"closed by disconnect_after">>;
+reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
 
 log_level(<<"trace">>) -> debug;
 log_level(<<"warn">>) -> warning;

@@ -3,7 +3,7 @@
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
 -export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_idle/1, applies/2]).
--export([attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
+-export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
 -type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}}.
@@ -109,6 +109,8 @@ priv_directory() ->
 -spec start_message(map()) -> #{config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
+    [invalid([failure_detector, disconnect_after], "libcluster runs the topology ~ts, and would connect nodes too early; "
+        "use a strategy of cluster-host there, or remove this option", [text(Name)]) || is_guarded(Options), {Name, _} <- delegated(Options)],
     Config = (maps:without(?OWN_OPTIONS, Options))#{
         failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
@@ -142,6 +144,14 @@ uses_cookie(Options) ->
     case failure_detector(Options) of
         #{secret := Cookie} -> true;
         _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options))
+    end.
+
+%% Returns whether the option `disconnect_after` is set.
+-spec is_guarded(map()) -> boolean().
+is_guarded(Options) ->
+    case failure_detector(Options) of
+        nil -> false;
+        Table -> not is_idle(Options) andalso lists:member(<<"disconnect_after">>, lists:map(fun text/1, maps:keys(Table)))
     end.
 
 %% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host

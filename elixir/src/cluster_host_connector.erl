@@ -38,7 +38,9 @@ operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}
             #{}
     end;
 operate(#{<<"type">> := <<"list">>}, #{list_nodes := List}) ->
-    #{nodes => call(List, [])}.
+    #{nodes => call(List, [])};
+operate(#{<<"type">> := <<"test_connections">>, <<"timeout_ms">> := Timeout}, _) ->
+    cluster_host_guard:test(Timeout).
 
 probe_and_connect(Node, Connect, IsSuspect) ->
     case timer:tc(cluster_host_probe, probe, [Node]) of

@@ -13,6 +13,8 @@
 
 %% Time limit of each step.
 -define(TIMEOUT_MS, 2000).
+%% Limit of the names in a reason.
+-define(NAMES_MAX, 6).
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
 -define(FLAGS, 16#407070F94).
 
@@ -36,7 +38,7 @@ probe(Node) ->
 probe_registered(Name, Host, Ip) ->
     case within(fun() -> look_up(Name, Ip) end, silent) of
         {port, Port} -> probe_port({Ip, Port});
-        not_registered -> {absent, [Name, " is not registered at epmd on ", Host]};
+        {not_registered, Names} -> {absent, [Name, " is not registered at epmd on ", Host | others(Names, Host)]};
         unreachable -> {absent, ["cannot connect to epmd on ", Host]};
         silent -> {silent, ["epmd on ", Host, " does not answer"]};
         unknown -> unknown
@@ -48,9 +50,17 @@ look_up(Name, Ip) ->
             {port, Port};
         _ ->
             case epmd(names, [Ip]) of
-                {ok, _} -> not_registered;
+                {ok, Names} -> {not_registered, [Other || {Other, _Port} <- Names]};
                 _ -> unreachable
             end
+    end.
+
+%% Describes the unconnected nodes that epmd lists instead. A deployment can change a name, as on Fly.io.
+others(Names, Host) ->
+    Listed = [Name ++ "@" ++ Host || Name <- Names, io_lib:printable_unicode_list(Name)],
+    case lists:sort(Listed -- lists:map(fun atom_to_list/1, nodes([this, connected]))) of
+        [] -> [];
+        Others -> ["; registered there: " | lists:join(", ", lists:sublist(Others, ?NAMES_MAX) ++ ["..." || length(Others) > ?NAMES_MAX])]
     end.
 
 probe_port(Address) ->

@@ -1,6 +1,6 @@
 //! Failures of epmd, of a daemon, and of nodes that freeze.
 
-use super::{A, ALL, B, C, LENIENT, Site, by_epmd, check_no_nodedown, wait_connected, wait_formed};
+use super::{A, ALL, B, C, LENIENT, Pair, Site, by_epmd, check_no_nodedown, wait_connected, wait_formed};
 
 /// If epmd ends, all connections stay. After its restart, nodes register again, and a new node is connected.
 #[test]
@@ -25,7 +25,7 @@ fn a_restart_of_epmd_disconnects_no_node() {
     check_no_nodedown(pairs.iter().chain([&c]).map(|pair| &pair.beam));
 }
 
-fn wait_formed_two(pairs: &[super::Pair; 2]) {
+fn wait_formed_two(pairs: &[Pair; 2]) {
     for (pair, other) in [(&pairs[0], B), (&pairs[1], A)] {
         pair.host.wait(other, |view| view.state(other) == Some("up"));
         pair.beam.wait_nodes([other]);
@@ -64,6 +64,31 @@ fn a_frozen_node_is_down_until_it_continues() {
     c.host.wait("the local node to be down", |view| view.events_of("node_down", C).count() >= 1);
     c.beam.thaw();
     wait_formed(&trio);
+}
+
+/// With the default tick, only the failure detector can report the node.
+#[test]
+#[ignore = "needs erlang"]
+fn the_failure_detector_reports_a_frozen_node_that_stays_connected() {
+    let site = Site::new();
+    let (nodes, cookie, port) = (by_epmd(&[A, B]), site.cookie_option(), test_support::free_port());
+    let pairs = [A, B].map(|node| Pair {
+        beam: site.beam(node, &[]),
+        host: site.launch(format!(
+            "[node]\nname = '{node}'\n[failure_detector]\nsecret = 'secret'\nport = {port}\n\
+             [topologies.t]\n{nodes}\nconnect = {{ erlang = {{ {cookie} }} }}\n"
+        )),
+    });
+    wait_formed(&pairs);
+    let [a, b] = &pairs;
+    b.beam.freeze();
+    for pair in &pairs {
+        pair.host
+            .wait("b frozen", |view| view.events_of("node_down", B).any(|it| it["reason_code"] == "frozen"));
+    }
+    b.beam.thaw();
+    wait_formed(&pairs);
+    check_no_nodedown([&a.beam, &b.beam]);
 }
 
 #[test]

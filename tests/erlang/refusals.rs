@@ -72,6 +72,15 @@ fn distinguishes_a_missing_node_from_a_missing_epmd() {
     a.host.wait("the local node to be up", |view| view.state(A) == Some("up"));
 }
 
+#[test]
+#[ignore = "needs erlang"]
+fn names_the_node_that_epmd_lists_instead() {
+    let site = Site::new();
+    let _renamed = site.beam("b-new@127.0.0.1", &[]);
+    let a = site.pair(A, &[], &by_epmd(&[B]), "");
+    wait_refused(&a.host, B, &["b is not registered at epmd", "; registered there: b-new@127.0.0.1"]);
+}
+
 /// Checks that a node has no atoms with these names.
 #[track_caller]
 fn check_unknown(beam: &Beam, names: &[&str]) {

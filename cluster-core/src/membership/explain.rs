@@ -43,6 +43,7 @@ impl Membership {
             failure_detector,
             failure_detector_address: None,
             answers_only_by_tcp: false,
+            disconnect: None,
             damped_until,
         })
     }

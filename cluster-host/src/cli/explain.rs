@@ -210,6 +210,7 @@ pub(super) fn print(
             writeln!(out, "    {reason}")?;
             reason.help().map_or(Ok(()), |help| writeln!(out, "    Suggested fix: {help}"))?;
         }
+        known.disconnect.as_ref().map_or(Ok(()), |text| writeln!(out, "    {}", plain(text)))?;
     }
     if !known.reported_by.is_empty() {
         writeln!(out, "\nreported by")?;

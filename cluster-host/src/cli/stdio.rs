@@ -17,7 +17,11 @@ use cluster_core::{Delivery, Event, Member, NodeName, Snapshot, Subscription};
 use cluster_plugin::connectors::stdio::{self, OperationResult, send};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{
+    runtime::Handle,
+    sync::{oneshot, watch},
+    time::timeout,
+};
 use tracing::warn;
 
 use self::start::{FirstRound, OptionPath};
@@ -28,6 +32,10 @@ use crate::{clock, host::HostHandle};
 const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Time between two checks whether the first round is over. No event reports that a topology has answered.
 const FIRST_ROUND_INTERVAL: Duration = Duration::from_millis(10);
+/// Time between two heartbeats of the parent process.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of intervals without a heartbeat after which the parent process is frozen. It allows a pause of 3 s.
+const MISSED_HEARTBEATS_MAX: u32 = 5;
 
 /// First line of standard input.
 #[derive(Debug, Deserialize)]
@@ -71,6 +79,8 @@ enum Message {
     Update { update: Value },
     /// A check that the daemon does not hang.
     Ping,
+    /// The local node is not frozen.
+    Heartbeat,
     /// The local node ends, and the other nodes must know.
     Leave,
 }
@@ -107,10 +117,11 @@ pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentEx
     thread::Builder::new()
         .name("stdio events".to_owned())
         .spawn(move || send_events(&runtime, &handle, events))?;
-    let (runtime, host) = (Handle::current(), host.clone());
+    let (runtime, host, heartbeats) = (Handle::current(), host.clone(), watch::Sender::new(()));
+    runtime.spawn(watch_parent(host.clone(), heartbeats.subscribe()));
     thread::Builder::new()
         .name("stdio".to_owned())
-        .spawn(move || exit.send(handle_messages(&runtime, &host)))?;
+        .spawn(move || exit.send(handle_messages(&runtime, &host, &heartbeats)))?;
     Ok(exited)
 }
 
@@ -142,7 +153,7 @@ async fn next_delivery(
     first_round: &mut Option<FirstRound>,
 ) -> Option<Delivery<Event, Snapshot>> {
     while let Some(round) = first_round {
-        if let Ok(delivery) = tokio::time::timeout(FIRST_ROUND_INTERVAL, events.next()).await {
+        if let Ok(delivery) = timeout(FIRST_ROUND_INTERVAL, events.next()).await {
             return delivery;
         }
         let snapshot = host.members();
@@ -154,7 +165,24 @@ async fn next_delivery(
     events.next().await
 }
 
-fn handle_messages(runtime: &Handle, host: &HostHandle) -> ParentExit {
+/// Reports the parent process as frozen while its heartbeats are missing. Intervals are counted instead of time, so
+/// that a pause of both processes is no freeze.
+async fn watch_parent(host: HostHandle, mut heartbeats: watch::Receiver<()>) {
+    while heartbeats.changed().await.is_ok() {
+        host.set_frozen(false).await;
+        let mut missed = 0;
+        while missed < MISSED_HEARTBEATS_MAX {
+            match timeout(HEARTBEAT_INTERVAL, heartbeats.changed()).await {
+                Ok(Ok(())) => missed = 0,
+                Ok(Err(_closed)) => return,
+                Err(_elapsed) => missed += 1,
+            }
+        }
+        host.set_frozen(true).await;
+    }
+}
+
+fn handle_messages(runtime: &Handle, host: &HostHandle, heartbeats: &watch::Sender<()>) -> ParentExit {
     while let Ok(line) = read_line()
         && !line.is_empty()
     {
@@ -177,6 +205,7 @@ fn handle_messages(runtime: &Handle, host: &HostHandle) -> ParentExit {
                     drop(send(&json!({ "type": "pong" })));
                 }
             }
+            Ok(Message::Heartbeat) => heartbeats.send_replace(()),
             Ok(Message::Leave) => return ParentExit::Leave,
             Err(error) => warn!(%error, "a message of the parent process is invalid"),
         }

@@ -41,6 +41,10 @@ pub struct FailureDetectorConfig {
     /// outages, and delays each report by as much. Keep it above three times the round-trip time. A paused process
     /// has 4 s more.
     pub timeout: ConfigDuration,
+    /// Closes the Erlang connection to a machine that stays unreachable for this time after its report, so that
+    /// `nodedown` does not wait for Erlang's tick. A longer outage is then a netsplit. Only the package for Elixir and
+    /// Erlang supports it, and all visible nodes must set it. Example: "3s". Default: no connection is closed.
+    pub disconnect_after: Option<ConfigDuration>,
     /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so
     /// that several daemons can run on one machine.
     pub port: NonZeroU16,
@@ -57,6 +61,7 @@ impl Default for FailureDetectorConfig {
         Self {
             secret: Vec::new(),
             timeout: ConfigDuration::from_millis(800),
+            disconnect_after: None,
             port: PORT_DEFAULT,
             bind: None,
             advertise: None,
@@ -89,6 +94,9 @@ impl FailureDetectorConfig {
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&self.timeout.get()) {
             errors
                 .push(ConfigError::new("timeout", format!("{} is not between 200ms and 10m", self.timeout)));
+        }
+        if let Some(after) = self.disconnect_after.filter(|after| after.get() > TIMEOUT_MAX) {
+            errors.push(ConfigError::new("disconnect_after", format!("{after} is more than 10m")));
         }
         if self.port.checked_add(PORTS - 1).is_none() {
             let message =

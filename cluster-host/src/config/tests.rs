@@ -164,6 +164,18 @@ fn connects_with_erlang_by_default() {
 }
 
 #[test]
+fn the_sidecar_refuses_disconnect_after() {
+    let text =
+        "[failure_detector]\nsecret = 's'\ndisconnect_after = '3s'\n[topologies.a]\nstrategy = 'epmd'\n";
+    let errors = lines(&validate(&parse(text).unwrap(), &PluginRegistry::new()));
+    let expected = "failure_detector.disconnect_after: the connector \"erlang\" does not support it";
+    assert!(
+        errors.contains(expected) && errors.contains("use the package for Elixir and Erlang"),
+        "{errors}"
+    );
+}
+
+#[test]
 fn reports_an_invalid_connect() {
     for (connect, expected) in [
         ("", expect![""]),

@@ -43,7 +43,28 @@ pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnos
         let error = loaded.error("failure_detector.secret", reason.message());
         validator.errors.push(error.with_help(reason.help().map(str::to_owned)));
     }
+    validator.errors.extend(unsupported_disconnect(loaded));
     validator.errors
+}
+
+/// Returns an error if `disconnect_after` has no effect, or if a topology would connect Erlang nodes too early.
+fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
+    loaded.config.failure_detector.as_ref()?.disconnect_after?;
+    let topologies = || loaded.config.topologies.values();
+    let (message, help) = if topologies().any(|topology| topology.connect.name() == "erlang") {
+        (
+            "the connector \"erlang\" does not support it",
+            "use the package for Elixir and Erlang, or remove this option",
+        )
+    } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.failure_detector) {
+        (
+            "closes only connections of the package for Elixir and Erlang, but the failure detector watches none",
+            "remove this option, or add a topology of the package without `failure_detector = false`",
+        )
+    } else {
+        return None;
+    };
+    Some(loaded.error("failure_detector.disconnect_after", message).with_help(Some(help.to_owned())))
 }
 
 /// Returns the topologies whose nodes do not receive the result of `[node.check]`.

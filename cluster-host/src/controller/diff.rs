@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     num::NonZeroU16,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use cluster_core::{NodeName, Snapshot, TopologyName, membership::ConnectorId};
@@ -65,6 +65,7 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("failure_detector.port", |one, other| detector_address(one).0 != detector_address(other).0),
     ("failure_detector.bind", |one, other| detector_address(one).1 != detector_address(other).1),
     ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
+    ("failure_detector.disconnect_after", |one, other| disconnect_after(one) != disconnect_after(other)),
     ("api", |one, other| one.api != other.api),
     ("reload", |one, other| one.reload != other.reload),
     ("state", |one, other| one.state != other.state),
@@ -84,6 +85,10 @@ type Differs = fn(&Config, &Config) -> bool;
 /// Returns the port and the address of the failure detector. Without one, there is no port.
 fn detector_address(config: &Config) -> (Option<NonZeroU16>, Option<IpAddr>) {
     config.failure_detector.as_ref().map_or((None, None), |detector| (Some(detector.port), detector.bind))
+}
+
+fn disconnect_after(config: &Config) -> Option<Duration> {
+    Some(config.failure_detector.as_ref()?.disconnect_after?.get())
 }
 
 fn node_name(config: &Config) -> Option<&NodeName> {

@@ -44,6 +44,8 @@ pub(crate) struct LocalNodeTracker {
     check: CheckState,
     /// Whether the application is a process of its own that neither started the daemon nor embeds it.
     is_sidecar: bool,
+    /// Whether the process that started the daemon has stopped sending heartbeats.
+    is_parent_frozen: bool,
     run: Run,
     /// Number of requests to drain so far.
     drains: u64,
@@ -81,7 +83,18 @@ impl LocalNodeTracker {
     pub(crate) fn new(local: LocalNode) -> Self {
         let (reports, configured, overrides) = (BTreeMap::new(), local.attributes.clone(), BTreeMap::new());
         let (check, run, awaited) = (CheckState::Unconfigured, Run::Unseen, BTreeSet::new());
-        Self { local, reports, configured, overrides, check, is_sidecar: false, run, drains: 0, awaited }
+        Self {
+            local,
+            reports,
+            configured,
+            overrides,
+            check,
+            is_sidecar: false,
+            is_parent_frozen: false,
+            run,
+            drains: 0,
+            awaited,
+        }
     }
 
     /// Continues with the draining and the attributes that the node had before the restart of the daemon.
@@ -100,6 +113,10 @@ impl LocalNodeTracker {
     /// Marks the daemon as a sidecar.
     pub(crate) fn set_sidecar(&mut self) {
         self.is_sidecar = true;
+    }
+
+    pub(super) fn set_parent_frozen(&mut self, is_frozen: bool) {
+        self.is_parent_frozen = is_frozen;
     }
 
     /// Withholds the node from the other nodes until its check has a result.
@@ -302,13 +319,18 @@ impl LocalNodeTracker {
             if self.awaited.is_empty() || self.is_up() { self.node() } else { self.local.description() };
         let node = node.filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
         let node = if self.local.present { node } else { node.with_not_ready() };
-        Some(Description::new(node, self.is_checked_sidecar()))
+        let mut description = Description::new(node, self.is_checked_sidecar());
+        description.is_frozen = self.is_frozen();
+        Some(description)
     }
 
     /// Returns why the node is down.
     pub(crate) fn absence(&self) -> Option<Reason> {
         if self.run == Run::Left {
             return Some(ReasonCode::Left.because("the node left"));
+        }
+        if self.is_frozen() {
+            return Some(ReasonCode::Frozen.because("it does not answer its daemon"));
         }
         let of_connectors = self.reports.values().find_map(|report| match report {
             LocalReport::Down(reason) => Some(reason.clone()),
@@ -356,6 +378,12 @@ impl LocalNodeTracker {
         let kept = self.configured.iter().filter(|(key, _)| !self.overrides.contains_key(*key));
         let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
         self.local.attributes = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+    }
+
+    fn is_frozen(&self) -> bool {
+        let is_frozen =
+            |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.is_frozen);
+        self.is_parent_frozen || self.reports.values().any(is_frozen)
     }
 
     fn is_up(&self) -> bool {

@@ -19,6 +19,7 @@ mod failure_detector;
 mod instance;
 mod local_node;
 mod mailbox;
+mod operations;
 mod reload;
 mod restart;
 mod spec;
@@ -33,9 +34,9 @@ use std::{
 use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
 use cluster_core::{
     Explanation, Health, Membership, NodeName, Now,
-    membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
+    membership::{ConnectorId, ConnectorInput},
 };
-use cluster_sdk::{LocalNode, LocalReport, Operation, StopReason};
+use cluster_sdk::{LocalNode, LocalReport, StopReason};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
@@ -83,6 +84,8 @@ pub(crate) enum Command {
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
     UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
+    /// Reports whether the parent process has stopped sending heartbeats.
+    SetFrozen(bool),
     /// Returns what a configuration would change.
     Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
     /// Applies a configuration.
@@ -202,7 +205,8 @@ impl Controller {
                 () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = until(due) => self.on_timeout(),
-                Some(observations) = async { Some(self.detector.as_mut()?.next().await) } => {
+                Some((observations, dials)) = async { Some(self.detector.as_mut()?.next().await) } => {
+                    dials.into_iter().for_each(|(effect, permission)| self.submit(effect, permission));
                     for (name, observation) in observations {
                         self.membership.handle_observation(&name, observation, clock::now());
                     }
@@ -347,6 +351,11 @@ impl Controller {
                 self.on_local_report(*connector, report);
             }
             (InstanceId::Connector(connector), InstanceEvent::Connector(input)) => {
+                if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
+                    (&mut self.detector, &input)
+                {
+                    detector.end_wait(node);
+                }
                 self.membership.handle_connector(*connector, input, now);
             }
             (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit),
@@ -448,6 +457,10 @@ impl Controller {
             Command::UpdateNode(update, answer) => {
                 let _gone = answer.send(self.update_node(update));
             }
+            Command::SetFrozen(is_frozen) => {
+                self.ctx.local_node.set_parent_frozen(is_frozen);
+                self.publish_local_node(clock::now());
+            }
             Command::Compare(desired, answer) => {
                 let possible = self.active.can_become(&desired.config);
                 let _gone = answer.send(possible.map(|()| self.active.diff(&desired)));
@@ -514,44 +527,6 @@ impl Controller {
             _ => {}
         }
         self.events.publish(events, snapshot);
-    }
-
-    fn execute(&mut self, effect: Effect) {
-        let (connector, operation, request, deadline) = match effect {
-            Effect::Connect { connector, operation, node, deadline } => {
-                (connector, operation, Operation::Connect(node), deadline)
-            }
-            Effect::Disconnect { connector, operation, node, deadline } => {
-                (connector, operation, Operation::Disconnect(node), deadline)
-            }
-            Effect::List { connector, operation, deadline } => {
-                (connector, operation, Operation::List, deadline)
-            }
-            Effect::Cancel { connector, operation } => {
-                let instance = self.instances.get(&InstanceId::Connector(connector));
-                if let Some((plugin, _)) = instance.and_then(SupervisedInstance::running) {
-                    plugin.cancel(operation.0);
-                }
-                return;
-            }
-        };
-        let OperationId(number) = operation;
-        let instance = self.instances.get(&InstanceId::Connector(connector));
-        let is_submitted =
-            instance.and_then(SupervisedInstance::running).is_some_and(|(plugin, callbacks)| {
-                if request == Operation::List {
-                    callbacks.expect_list(operation);
-                }
-                plugin.submit(number, &request, deadline).is_ok()
-            });
-        if !is_submitted {
-            let outcome = Outcome::Failed("the connector does not run".into());
-            self.membership.handle_connector(
-                connector,
-                ConnectorInput::Completed { operation, outcome },
-                clock::now(),
-            );
-        }
     }
 
     /// Stops some instances, and returns when they have ended or [`STOP_MAX`] is over.

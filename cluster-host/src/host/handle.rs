@@ -124,6 +124,11 @@ impl HostHandle {
         }
     }
 
+    /// Reports whether the process that started the daemon is frozen.
+    pub(crate) async fn set_frozen(&self, is_frozen: bool) {
+        let _stopped = self.commands.send(Command::SetFrozen(is_frozen)).await;
+    }
+
     /// Waits until each topology has answered, at most ten seconds after the start of the host. Before that,
     /// members may be missing. [`Snapshot::is_complete`] returns whether all have answered.
     pub async fn wait_complete(&self) {

@@ -8,6 +8,8 @@ use std::{
     fmt,
     io::{self, Write as _},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    thread,
+    time::Duration,
 };
 
 use anyhow::{Context as _, anyhow};
@@ -16,6 +18,7 @@ use cluster_sdk::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 /// The parent process. Empty in a process that was started without `--stdio`.
@@ -68,8 +71,10 @@ pub struct OperationResult {
     pub error: Option<String>,
     /// Why the parent process does not close the connection.
     pub retained: Option<String>,
-    /// All connected nodes. Only for the request `list`.
+    /// All connected nodes for the request `list`, and the visible ones for `test_connections`.
     pub nodes: Option<Vec<String>>,
+    /// Nodes that did not answer. Only for the request `test_connections`.
+    pub silent: Option<Vec<String>>,
 }
 
 /// Request to the parent process.
@@ -113,6 +118,35 @@ pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
             Err(reason) => connector.connection_down(node, reason),
         }
     }
+}
+
+/// Lets the parent process ping its connections, with a time limit. Returns the connected nodes, and the nodes
+/// that did not answer. It waits as long as the parent process is paused.
+///
+/// # Errors
+/// The parent process has ended, or the test has failed. A connected node has a name that is not valid here.
+pub async fn test_connections(limit: Duration) -> Result<(Vec<NodeName>, Vec<NodeName>)> {
+    let (guard, result) = RequestGuard::new(None)?;
+    send_later(json!({ "type": "test_connections", "id": guard.0, "timeout_ms": limit.as_millis() }))?;
+    let OperationResult { error, nodes, silent, .. } = result.await?;
+    let names =
+        |names: Vec<String>| names.iter().map(|name| NodeName::try_new(name)).collect::<Result<_, _>>();
+    match (nodes, silent) {
+        (Some(nodes), Some(silent)) => Ok((names(nodes)?, names(silent)?)),
+        _ => Err(anyhow!(error.unwrap_or_else(|| "the result lacks `nodes` or `silent`".to_owned()))),
+    }
+}
+
+/// Lets the parent process close its connections to these nodes immediately.
+pub fn close_connections(nodes: &[NodeName]) {
+    let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
+    // Without a thread, Erlang's tick closes the connections.
+    drop(send_later(json!({ "type": "close_connections", "nodes": nodes })));
+}
+
+/// Sends a message from a thread of its own, so that the caller never waits.
+fn send_later(message: Value) -> io::Result<()> {
+    thread::Builder::new().name("stdio request".to_owned()).spawn(move || send(&message)).map(drop)
 }
 
 /// Writes a message for the parent process as one line. Waits while the parent process does not read.
@@ -192,24 +226,27 @@ impl Stdio {
         kind: &'static str,
         node: Option<&NodeName>,
     ) -> Result<(OperationResult, HashSet<NodeName>)> {
-        let (sender, result) = oneshot::channel();
-        let id = {
-            let mut parent = parent().context("there is none")?;
-            parent.last_request = parent.last_request.wrapping_add(1);
-            let id = parent.last_request;
-            parent
-                .requests
-                .insert(id, Pending { result: Some(sender), node: node.cloned(), lost: HashSet::new() });
-            id
-        };
-        let guard = RequestGuard(id);
-        send(&Request { kind, id, node: node.map(NodeName::as_str), label: self.config.label.as_deref() })?;
+        let (guard, result) = RequestGuard::new(node)?;
+        let (id, label) = (guard.0, self.config.label.as_deref());
+        send(&Request { kind, id, node: node.map(NodeName::as_str), label })?;
         let result = result.await?;
         Ok((result, guard.take().map(|request| request.lost).unwrap_or_default()))
     }
 }
 
 impl RequestGuard {
+    /// Begins a request about a node, or about all nodes.
+    fn new(node: Option<&NodeName>) -> Result<(Self, oneshot::Receiver<OperationResult>)> {
+        let (sender, result) = oneshot::channel();
+        let mut parent = parent().context("there is none")?;
+        parent.last_request = parent.last_request.wrapping_add(1);
+        let id = parent.last_request;
+        parent
+            .requests
+            .insert(id, Pending { result: Some(sender), node: node.cloned(), lost: HashSet::new() });
+        Ok((Self(id), result))
+    }
+
     fn take(&self) -> Option<Pending> {
         parent()?.requests.remove(&self.0)
     }

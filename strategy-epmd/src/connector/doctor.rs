@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::{
     config::{ErlangConfig, Mode, NodeChoice},
     cookie::{Cookie, CookieWithSource},
-    probe::{mismatch, probe_name},
+    probe::{list, mismatch, probe_name},
 };
 use crate::{
     dist::{
@@ -34,8 +34,6 @@ const RETRIES_MAX: usize = 4;
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Default port of epmd.
 const EPMD_PORT: u16 = 4369;
-/// Maximum number of names in a message.
-const NAMES_SHOWN_MAX: usize = 6;
 
 /// Checks of the connection to one node.
 struct NodeCheck<'a> {
@@ -132,15 +130,6 @@ async fn check_epmd(config: &ErlangConfig) -> Vec<Check> {
         }
         Err(error) => vec![epmd_check(&error, &"a node of this machine", &epmd)],
     }
-}
-
-fn list(names: &[String]) -> String {
-    if names.is_empty() {
-        return "no nodes".to_owned();
-    }
-    let more = if names.len() > NAMES_SHOWN_MAX { ", …" } else { "" };
-    let shown: Vec<&str> = names.iter().take(NAMES_SHOWN_MAX).map(String::as_str).collect();
-    format!("{}{more}", shown.join(", "))
 }
 
 fn epmd_check(error: &EpmdError, node: &dyn fmt::Display, epmd: &EpmdClient) -> Check {

@@ -5,13 +5,20 @@ use std::time::Duration;
 use cluster_sdk::NodeName;
 
 use super::cookie::Cookie;
-use crate::dist::{
-    dial::{DialError, Dialer, is_long},
-    handshake::{HandshakeError, Hello, Name, UNREGISTERED_CREATION},
+use crate::{
+    dist::{
+        dial::{DialError, Dialer, is_long},
+        handshake::{HandshakeError, Hello, Name, UNREGISTERED_CREATION},
+    },
+    epmd::{EpmdClient, EpmdError},
 };
 
 /// Time limit of the attempt. It is shorter than that of an operation.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for the list of an epmd that has just answered.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of names in a message.
+const NAMES_SHOWN_MAX: usize = 6;
 
 /// Returns why the node cannot be connected, or `None` if it can.
 pub(super) async fn diagnose(
@@ -48,6 +55,36 @@ pub(super) fn reason(error: &DialError) -> String {
         }
         other => other.to_string(),
     }
+}
+
+/// Like [`reason`], with the unknown nodes that epmd lists instead of a node. A deployment can change a name, as on
+/// Fly.io.
+pub(super) async fn reason_with_names(
+    error: &DialError,
+    dialer: &Dialer,
+    node: &NodeName,
+    is_known: impl Fn(&NodeName) -> bool,
+) -> String {
+    if !matches!(error, DialError::Epmd(EpmdError::NotRegistered { .. })) {
+        return reason(error);
+    }
+    let epmd = EpmdClient { host: node.host().to_owned(), port: dialer.epmd_port };
+    let listed = epmd.names_and_address(NAMES_TIMEOUT).await.map(|(names, _)| names).unwrap_or_default();
+    let nodes =
+        listed.iter().filter_map(|entry| NodeName::try_new(&format!("{}@{}", entry.alive, node.host())).ok());
+    let mut others: Vec<_> = nodes.filter(|other| !is_known(other)).map(|other| other.to_string()).collect();
+    others.sort();
+    if others.is_empty() { reason(error) } else { format!("{error}; registered there: {}", list(&others)) }
+}
+
+/// Returns the first names as a list for a message.
+pub(super) fn list(names: &[String]) -> String {
+    if names.is_empty() {
+        return "no nodes".to_owned();
+    }
+    let more = if names.len() > NAMES_SHOWN_MAX { ", …" } else { "" };
+    let shown: Vec<&str> = names.iter().take(NAMES_SHOWN_MAX).map(String::as_str).collect();
+    format!("{}{more}", shown.join(", "))
 }
 
 /// Returns why two nodes can never connect if one has a short and the other a long name.

@@ -166,7 +166,13 @@ impl SidecarState {
         }
         self.logged.replace(warning);
         ctx.available();
-        ctx.local_up(&session.identity(self.config.on_stop == OnStop::Keep));
+        self.report_identity(session, false);
+    }
+
+    fn report_identity(&self, session: &Session, is_frozen: bool) {
+        let mut identity = session.identity(self.config.on_stop == OnStop::Keep);
+        identity.is_frozen = is_frozen;
+        self.ctx().local_up(&identity);
     }
 
     /// Handles a failed attempt: there are no connections, and none can be opened.
@@ -202,7 +208,11 @@ async fn run(shared: Rc<SidecarState>) {
                 drop(last.take());
                 let session = Rc::new(session);
                 shared.handle_session(&session);
-                let reason = session.run(events).await;
+                let report = |is_frozen| shared.report_identity(&session, is_frozen);
+                let reason = tokio::select! {
+                    reason = session.run(events) => reason,
+                    never = session.watch(report) => match never {},
+                };
                 last = Some(Rc::clone(&session));
                 // The connections of the BEAM node are not affected while it runs, so the next attempt
                 // follows immediately.

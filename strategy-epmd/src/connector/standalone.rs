@@ -157,7 +157,7 @@ impl StandaloneState {
                 Ok(())
             }
             Err(DialError::Handshake { source: HandshakeError::Nok, .. }) => Ok(()),
-            Err(error) => Err(probe::reason(&error).into()),
+            Err(error) => Err(probe::reason_with_names(&error, &self.dialer, node, |_| false).await.into()),
         }
     }
 

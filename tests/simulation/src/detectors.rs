@@ -9,7 +9,12 @@ use std::{
 
 use cluster_core::{Liveness, Node, NodeName};
 use cluster_datagram::{Endpoint, Transport};
-use cluster_detector::{Description, Detector, Location, Message, NodeId, Options, Output, PortState};
+use cluster_detector::{
+    ConnectionTest, Description, Detector, Guard, GuardOutput, Location, Message, NodeId, Options, Output,
+    PortState,
+};
+
+use crate::Erlang;
 
 const PORT: u16 = 7950;
 const FIRST_ADDRESS: u32 = 0x0a00_0000;
@@ -57,6 +62,10 @@ pub struct Detectors {
     pub findings: Vec<Finding>,
     /// Number of datagrams that were sent.
     pub sent: u64,
+    /// Connections between the nodes, which only guards change.
+    pub erlang: Erlang,
+    /// Outputs of the guards, other than tests: time since the start, node and output.
+    pub decisions: Vec<(Duration, usize, GuardOutput)>,
     timeout: Duration,
     /// Whether all findings are recorded. While the cluster forms, there is one for each pair of nodes.
     is_formed: bool,
@@ -72,6 +81,7 @@ pub struct Detectors {
 struct Simulated {
     name: NodeName,
     detector: Detector,
+    guard: Option<Guard>,
     machine: Machine,
     /// Inputs that wait while the daemon is frozen.
     waiting: Vec<Input>,
@@ -82,6 +92,8 @@ struct Simulated {
 enum Input {
     Message(Endpoint, Message),
     Port(NodeId, PortState),
+    /// The node has pinged its connections, and these nodes have not answered.
+    Tested(Vec<usize>),
     Timeout,
 }
 
@@ -105,6 +117,8 @@ impl Detectors {
             without_udp: BTreeSet::new(),
             findings: Vec::new(),
             sent: 0,
+            erlang: Erlang::default(),
+            decisions: Vec::new(),
             timeout,
             is_formed: false,
             nodes: Vec::new(),
@@ -121,6 +135,7 @@ impl Detectors {
             cluster.nodes.push(Simulated {
                 name,
                 detector,
+                guard: None,
                 machine: Machine::Running,
                 waiting: Vec::new(),
                 due: None,
@@ -209,6 +224,46 @@ impl Detectors {
         self.follow(node);
     }
 
+    /// Connects all nodes, and gives these nodes a guard.
+    pub fn guard(&mut self, nodes: impl IntoIterator<Item = usize>, disconnect_after: Duration) {
+        (0..self.nodes.len()).for_each(|one| (0..one).for_each(|other| self.erlang.connect(one, other)));
+        for node in nodes {
+            let mut description = Description::new(Node::new(self.nodes[node].name.clone()), false);
+            description.is_guarded = true;
+            self.nodes[node].detector.set_local(description, self.origin + self.now);
+            self.nodes[node].guard = Some(Guard::new(disconnect_after));
+            self.follow(node);
+        }
+        self.run_for(Duration::from_secs(1));
+    }
+
+    /// Lets a node with a guard attempt to connect another one, with a wait of at most 2 s.
+    pub fn dial(&mut self, node: usize, other: usize, is_new: bool) {
+        let (name, deadline) =
+            (self.nodes[other].name.clone(), self.origin + self.now + Duration::from_secs(2));
+        if self.nodes[node].machine == Machine::Running {
+            self.nodes[node].guard.iter_mut().for_each(|guard| guard.request_dial(&name, is_new, deadline));
+            self.follow(node);
+        }
+    }
+
+    /// Returns the time since the start.
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        self.now
+    }
+
+    /// Whether two nodes run, and packets pass between them.
+    #[must_use]
+    pub fn can_talk(&self, one: usize, other: usize) -> bool {
+        let runs =
+            |node: usize| self.nodes[node].machine == Machine::Running && !self.erlang.paused.contains(&node);
+        runs(one)
+            && runs(other)
+            && !self.blocked.contains(&(one, other))
+            && !self.blocked.contains(&(other, one))
+    }
+
     /// Drops all packets between these nodes and the others.
     pub fn cut_off(&mut self, nodes: std::ops::Range<usize>) {
         for other in (0..self.nodes.len()).filter(|other| !nodes.contains(other)) {
@@ -256,21 +311,76 @@ impl Detectors {
             }
             match (node.machine, input) {
                 (Machine::Running, Input::Message(from, message)) => {
+                    node.guard
+                        .iter_mut()
+                        .for_each(|it| it.handle_message(&node.detector, from, &message, now));
                     node.detector.handle_message(from, message, now);
                 }
+                (Machine::Running, Input::Tested(silent)) => self.finish_test(number, silent),
                 (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
                 (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
-                (Machine::Frozen, input @ Input::Message(..)) => node.waiting.push(input),
+                (Machine::Frozen, input @ (Input::Message(..) | Input::Tested(_))) => {
+                    node.waiting.push(input);
+                }
                 _ => {}
             }
-            if node.machine == Machine::Running {
+            if self.nodes[number].machine == Machine::Running {
                 self.follow(number);
             }
         }
         self.now = end;
     }
 
+    /// Carries out the outputs of the guard of a node.
+    fn follow_guard(&mut self, node: usize) {
+        let Simulated { detector, guard: Some(guard), .. } = &mut self.nodes[node] else { return };
+        guard.advance(detector, self.origin + self.now);
+        let number = |name: &NodeName| name.host().parse().unwrap_or_default();
+        for output in Vec::from_iter(std::iter::from_fn(|| guard.poll_output())) {
+            match &output {
+                GuardOutput::Test(limit) => {
+                    self.start_test(node, *limit);
+                    continue;
+                }
+                GuardOutput::Close(names) => {
+                    self.erlang.close(node, &Vec::from_iter(names.iter().map(number)));
+                }
+                GuardOutput::Dial(name, Ok(())) if self.can_talk(node, number(name)) => {
+                    self.erlang.connect(node, number(name));
+                }
+                GuardOutput::Dial(..) | GuardOutput::Kept(..) => {}
+            }
+            self.decisions.push((self.now, node, output));
+        }
+    }
+
+    /// Pings the connections of a node, and those that only its peers have.
+    fn start_test(&mut self, node: usize, limit: Duration) {
+        let answers = |one, other| self.erlang.is_connected(one, other) && self.can_talk(one, other);
+        let own = self.erlang.nodes(node);
+        let (peers, mut silent): (Vec<_>, Vec<_>) = own.iter().partition(|other| answers(node, **other));
+        for peer in peers {
+            let further = self.erlang.nodes(peer).into_iter().filter(|it| *it != node && !own.contains(it));
+            silent.extend(further.filter(|other| !answers(peer, *other)));
+        }
+        let duration = if silent.is_empty() { 2 * (self.delay.0 + self.delay.1) } else { limit };
+        self.plan(duration, node, Input::Tested(silent));
+    }
+
+    fn finish_test(&mut self, node: usize, silent: Vec<usize>) {
+        if self.erlang.paused.contains(&node) {
+            return self.plan(Duration::from_millis(100), node, Input::Tested(silent));
+        }
+        let names = |nodes: Vec<usize>| nodes.into_iter().map(|it| self.nodes[it].name.clone()).collect();
+        let test = ConnectionTest { connected: names(self.erlang.nodes(node)), silent: names(silent) };
+        let Simulated { detector, guard, .. } = &mut self.nodes[node];
+        guard
+            .iter_mut()
+            .for_each(|guard| guard.handle_test(detector, Some(test.clone()), self.origin + self.now));
+    }
+
     fn follow(&mut self, node: usize) {
+        self.follow_guard(node);
         while let Some(output) = self.nodes[node].detector.poll_output() {
             match output {
                 Output::Send(destinations, message) => {
@@ -310,8 +420,10 @@ impl Detectors {
                 Output::Observed(..) => {}
             }
         }
-        let due =
-            self.nodes[node].detector.poll_timeout().saturating_duration_since(self.origin).max(self.now);
+        let Simulated { detector, guard, .. } = &self.nodes[node];
+        let of_guard = guard.as_ref().and_then(|guard| guard.poll_timeout(detector));
+        let due = of_guard.into_iter().fold(detector.poll_timeout(), Instant::min);
+        let due = due.saturating_duration_since(self.origin).max(self.now);
         if self.nodes[node].due.is_none_or(|planned| due < planned) {
             self.nodes[node].due = Some(due);
             self.plan(due - self.now, node, Input::Timeout);

@@ -16,6 +16,7 @@ mod clock;
 mod cluster;
 mod daemon;
 mod detectors;
+mod erlang;
 mod host;
 mod options;
 mod oracle;
@@ -27,6 +28,7 @@ pub use self::{
     cluster::Cluster,
     daemon::Loss,
     detectors::{Detectors, Finding, Machine},
+    erlang::Erlang,
     options::Options,
     source::Source,
 };

@@ -810,14 +810,15 @@ const LIVENESS = {
 	unanswered: 'Its daemon has not answered. "cluster-host doctor" finds the cause.',
 	unreachable: 'Its machine does not answer.',
 	stopped: 'Its machine runs, and its daemon has ended.',
-	frozen: 'Its daemon exists, and does not answer.',
+	frozen: 'Its machine runs, and the node or its daemon does not answer.',
 };
 
-function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, damped_until: dampedUntil }) {
+function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, disconnect, damped_until: dampedUntil }) {
 	if (!result) return [];
 	return [make('h3', 0, 'Failure detector'), make('div.fact-box', 0, make('h4', 0, result), pairs([
 		['meaning', LIVENESS[result]], ['address', address],
 		['warning', isOnlyTcp ? 'It answers only by TCP. Allow the port for UDP.' : ''],
+		['connection', disconnect],
 		['up again', dampedUntil && ticking(dampedUntil, 'in')]]))];
 }
 

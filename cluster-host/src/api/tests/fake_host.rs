@@ -188,6 +188,7 @@ pub(crate) fn explanation(name: &str) -> Explanation {
         failure_detector: None,
         failure_detector_address: None,
         answers_only_by_tcp: false,
+        disconnect: None,
         damped_until: None,
     }
 }

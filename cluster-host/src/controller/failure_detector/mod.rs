@@ -1,5 +1,6 @@
 //! Runs the failure detector of `cluster-detector` with sockets and the clock.
 
+mod guard;
 mod hosts;
 mod network;
 mod paths;
@@ -12,13 +13,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot};
+use cluster_core::{
+    Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot, membership::Effect,
+};
 use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, PortState};
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{info, warn};
 
 pub(crate) use self::paths::test_paths;
-use self::{hosts::Hosts, network::Network, socket::Sockets, streams::test_port};
+use self::{guard::GuardRuntime, hosts::Hosts, network::Network, socket::Sockets, streams::test_port};
 use crate::{clock, config::FailureDetectorConfig, status::Counters};
 
 /// Suggested fix for a member that is up, and does not answer.
@@ -44,6 +47,8 @@ pub(crate) struct FailureDetector {
     secrets: JoinSet<Result<Vec<String>, Reason>>,
     /// `None` until the local node can be described.
     detector: Option<Detector>,
+    /// `None` without `disconnect_after`.
+    guard: Option<GuardRuntime>,
     hosts: Hosts,
     /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
     restored: BTreeMap<NodeName, Option<u64>>,
@@ -80,6 +85,7 @@ impl FailureDetector {
             network,
             secrets: JoinSet::new(),
             detector: None,
+            guard: config.disconnect_after.map(|after| GuardRuntime::new(after.get())),
             hosts: Hosts::default(),
             restored: BTreeMap::new(),
             port_tests: JoinSet::new(),
@@ -101,8 +107,9 @@ impl FailureDetector {
     }
 
     /// Sets the description of the local node, and sends a change immediately.
-    pub(super) fn set_local(&mut self, local: Description) {
+    pub(super) fn set_local(&mut self, mut local: Description) {
         let now = clock::now().instant;
+        local.is_guarded = self.guard.is_some();
         if let Some(detector) = self.detector.as_mut().filter(|detector| detector.name() == local.node.name())
         {
             detector.set_local(local, now);
@@ -148,10 +155,21 @@ impl FailureDetector {
         } else {
             self.hosts.remove(name);
             self.restored.remove(name);
+            self.end_wait(name);
             if let Some(detector) = &mut self.detector {
                 detector.remove_member(name, clock::now().instant);
             }
         }
+    }
+
+    /// Returns the guard, if it can decide about attempts to connect. That needs the description of the local node.
+    pub(super) fn guard(&mut self) -> Option<&mut GuardRuntime> {
+        self.guard.as_mut().filter(|_| self.detector.is_some())
+    }
+
+    /// Ends the time in which `disconnect_after` delays the connection to a node.
+    pub(super) fn end_wait(&mut self, name: &NodeName) {
+        self.guard.iter_mut().for_each(|runtime| runtime.guard.end_wait(name));
     }
 
     /// Adds the path to a member to its explanation.
@@ -159,6 +177,9 @@ impl FailureDetector {
         if let Some(detector) = &self.detector {
             explanation.failure_detector_address = detector.address(&explanation.name);
             explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
+            let explain =
+                |it: &GuardRuntime| it.guard.explain(detector, &explanation.name, clock::now().instant);
+            explanation.disconnect = self.guard.as_ref().and_then(explain);
         }
     }
 
@@ -172,18 +193,25 @@ impl FailureDetector {
         }
     }
 
-    /// Runs until there are results. It is cancel safe.
-    pub(super) async fn next(&mut self) -> Vec<(NodeName, Observation)> {
+    /// Runs until there are results, or attempts to connect that are decided. It is cancel safe.
+    pub(super) async fn next(&mut self) -> (Vec<(NodeName, Observation)>, Vec<(Effect, Result<(), Reason>)>) {
         loop {
             self.flush();
-            if !self.observations.is_empty() {
-                return std::mem::take(&mut self.observations);
+            let dials =
+                self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
+            if !self.observations.is_empty() || !dials.is_empty() {
+                return (std::mem::take(&mut self.observations), dials);
             }
-            let due = self.detector.as_ref().map_or(self.refresh_at, Detector::poll_timeout);
+            let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
+                let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
+                of_guard.into_iter().fold(detector.poll_timeout(), Instant::min)
+            });
+            let mut test = None;
             tokio::select! {
                 () = self.network.ready() => {}
                 () = sleep_until(due.into()) => {}
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
+                Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 name = self.hosts.next() => self.locate(&name),
                 Some(joined) = self.port_tests.join_next() => {
                     if let (Ok((id, Some(port))), Some(detector)) = (joined, &mut self.detector) {
@@ -193,12 +221,19 @@ impl FailureDetector {
             }
             let is_flooded = self.network.receive(|from, message| {
                 if let Some(detector) = &mut self.detector {
-                    detector.handle_message(from, message, clock::now().instant);
+                    let now = clock::now().instant;
+                    self.guard
+                        .iter_mut()
+                        .for_each(|it| it.guard.handle_message(detector, from, &message, now));
+                    detector.handle_message(from, message, now);
                 }
             });
             let now = clock::now().instant;
             if let Some(detector) = &mut self.detector {
                 detector.handle_timeout(now);
+                if let (Some(runtime), Some(test)) = (&mut self.guard, test) {
+                    runtime.guard.handle_test(detector, test, now);
+                }
             }
             if now >= self.refresh_at {
                 self.refresh(now);
@@ -211,6 +246,9 @@ impl FailureDetector {
 
     /// Carries out the outputs of the detector.
     fn flush(&mut self) {
+        if let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) {
+            guard.advance(detector, clock::now().instant);
+        }
         while let Some(output) = self.detector.as_mut().and_then(Detector::poll_output) {
             match output {
                 Output::Send(destinations, message) => self.network.send(&destinations, &message),

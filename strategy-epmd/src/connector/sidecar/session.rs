@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    convert::Infallible,
     fmt,
     pin::pin,
     rc::Rc,
@@ -24,7 +25,7 @@ use super::{
 use crate::{
     connector::{
         cookie::Cookie,
-        probe::{diagnose, mismatch, reason},
+        probe::{diagnose, mismatch, reason_with_names},
     },
     dist::{
         connection::TickTime,
@@ -37,6 +38,11 @@ use crate::{
 
 /// Time between two complete lists of the connected nodes. Changes in between arrive as events.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between an answer of the BEAM node and the next ping.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Intervals after an unanswered ping until the node is frozen, which is 5 s after its last answer. They are counted
+/// instead of time, so that a pause of the complete machine is no freeze.
+const FROZEN_AFTER_INTERVALS: u32 = 4;
 /// Time limit for the check that a node runs.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for the request to connect a node. An unreachable node takes 7 s (`net_setuptime` of the BEAM
@@ -149,6 +155,28 @@ impl Session {
                         return "the BEAM node accepts no messages".to_owned();
                     }
                 }
+            }
+        }
+    }
+
+    /// Pings the BEAM node, and reports when it becomes frozen, and when it continues.
+    pub(super) async fn watch(&self, report: impl Fn(bool)) -> Infallible {
+        let mut missed = 0;
+        loop {
+            sleep(PING_INTERVAL).await;
+            // One ping is enough, because a frozen node keeps it.
+            let mut ping = pin!(self.rpc.call("erlang", "node", vec![], self.info.silence.silence_max()));
+            let answer = loop {
+                if let Ok(answer) = timeout(PING_INTERVAL, &mut ping).await {
+                    break answer;
+                }
+                missed += 1;
+                if missed == FROZEN_AFTER_INTERVALS {
+                    report(true);
+                }
+            };
+            if answer.is_ok() && std::mem::take(&mut missed) >= FROZEN_AFTER_INTERVALS {
+                report(false);
             }
         }
     }
@@ -266,7 +294,8 @@ impl Session {
             let is_silent =
                 matches!(error, DialError::Timeout { .. } | DialError::Epmd(EpmdError::Timeout { .. }));
             self.pauses.borrow_mut().set_suspect(node, is_silent);
-            return Err(reason(&error));
+            let is_known = |other: &NodeName| other == self.name() || self.nodes.borrow().is_connected(other);
+            return Err(reason_with_names(&error, &self.info.dialer, node, is_known).await);
         }
         if self.disconnect_risk().is_some() {
             // A paused local node would carry out the request to connect as soon as it continues.

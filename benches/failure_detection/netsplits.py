@@ -1,0 +1,315 @@
+"""Tests `disconnect_after` with real Erlang nodes: python3 -B benches/failure_detection/netsplits.py
+
+Each node sends to each other node all the time. A run causes one fault, ends it, and waits until all nodes are
+connected and `global` works. It fails if two healthy nodes have lost their connection. The variants run at the same
+time, with the Erlang on the PATH. The exit code is 1 if a run fails.
+"""
+
+import argparse
+import multiprocessing
+import os
+import random
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from pathlib import Path
+from statistics import median
+
+from cluster import end_with_parent, now
+from mesh import Mesh, Variant, build, pause, resume, wait_until
+from setups import ROOT
+
+# Erlang's tick needs at least 45 s.
+CLOSING_SECONDS_MAX = 30
+HEALING_SECONDS_MAX = 100
+VARIANTS = {
+    "tcp": Variant("5 nodes"),
+    "default": Variant("`disconnect_after: 3_000`", disconnect_after=3000),
+    "tls": Variant("TLS, full connections", has_tls=True, message_bytes=50_000),
+    "delay": Variant("Round trips of 80 to 120 ms", delay=(0.04, 0.06)),
+    "large": Variant("20 nodes", size=20),
+}
+FAULTS = {}
+
+
+def fault(label):
+    """Registers a function that causes a fault, and ends it."""
+
+    def register(function):
+        function.label = label
+        FAULTS[function.__name__] = function
+        return function
+
+    return register
+
+
+class Run:
+    """One fault. `victims` are the nodes whose connections may be closed."""
+
+    def __init__(self, mesh):
+        self.mesh = mesh
+        self.candidates = random.sample(mesh.nodes, len(mesh.nodes))
+        self.victims, self.problems = [], []
+        self.began, self.closed_at = now(), None
+        # Time until the vote, if the machine is cut off.
+        self.vote_seconds = 1.1 + mesh.variant.disconnect_after / 1000
+
+    def take(self, count=1):
+        nodes = [self.candidates.pop() for _ in range(count)]
+        self.victims += nodes
+        return nodes
+
+    @property
+    def healthy(self):
+        return [node for node in self.mesh.nodes if node not in self.victims]
+
+    def await_closing(self):
+        if wait_until(CLOSING_SECONDS_MAX, lambda: self.mesh.has_lost(self.healthy, self.victims)):
+            self.closed_at = now()
+        else:
+            self.problems.append("the connections were not closed")
+
+    def require_kept(self, text=None):
+        """Waits for a text in a log, and requires that no connection was closed."""
+        if text and not wait_until(CLOSING_SECONDS_MAX, lambda: any(text in line for line in self.mesh.lines)):
+            self.problems.append(f"no log has `{text}`")
+        if self.mesh.losses:
+            self.problems.append("a connection was closed")
+
+    def replace(self, nodes, kind):
+        """Restarts nodes one after the other, before the fault."""
+        for node in nodes:
+            self.mesh.start(node, kind)
+            self.mesh.send_traffic([node])
+            if not self.mesh.wait_until_complete(HEALING_SECONDS_MAX):
+                self.problems.append(f"n{node} does not join")
+        if any(loss.subject not in nodes for loss in self.mesh.losses):
+            self.problems.append("a restart has closed other connections")
+        self.mesh.losses.clear()
+
+
+def sleep(seconds_min, seconds_max):
+    time.sleep(random.uniform(seconds_min, seconds_max))
+
+
+@fault("A machine dies, and starts again")
+def death(run):
+    run.mesh.isolate(victims := run.take())
+    run.mesh.kill(victims[0])
+    run.await_closing()
+    run.mesh.repair()
+    run.mesh.start(victims[0])
+    run.mesh.send_traffic(victims)
+
+
+@fault("Outage that ends around the vote")
+def short_outage(run):
+    run.mesh.isolate(run.take())
+    sleep(run.vote_seconds - 0.1, run.vote_seconds + 0.7)
+
+
+@fault("Outage that ends up to 8 s after the closing")
+def outage(run):
+    run.mesh.isolate(run.take())
+    run.await_closing()
+    sleep(0, 8 * random.random())
+
+
+@fault("Outage as long as `disconnect_after`, at least 0.5 s")
+def tolerated_outage(run):
+    run.mesh.isolate(run.take())
+    time.sleep(max(0.5, run.mesh.variant.disconnect_after / 1000))
+    run.mesh.repair()
+    time.sleep(2)
+    run.require_kept()
+
+
+@fault("Split into two groups")
+def split(run):
+    run.mesh.isolate(run.take(len(run.mesh.nodes) * 2 // 5))
+    sleep(run.vote_seconds, run.vote_seconds + 4)
+
+
+@fault("One or two nodes only send, or only receive")
+def one_way(run):
+    sides = [run.take(random.choice([1, 2])), run.healthy]
+    run.mesh.cut(*random.sample(sides, 2))
+    sleep(run.vote_seconds, run.vote_seconds + 6)
+
+
+@fault("One broken link")
+def link(run):
+    one, other = run.take(2)
+    run.mesh.cut([one], [other])
+    run.mesh.cut([other], [one])
+    sleep(run.vote_seconds + 1, run.vote_seconds + 4)
+    run.require_kept()
+
+
+@fault("Only the port of the detector is blocked")
+def blocked_port(run):
+    victims = run.take()
+    run.mesh.cut(victims, run.healthy, only_detector=True)
+    run.mesh.cut(run.healthy, victims, only_detector=True)
+    run.require_kept("the node answers over this connection")
+
+
+@fault("A node is paused for 3 to 10 s, with or without its daemon")
+def paused_node(run):
+    pause(processes := run.mesh.process_ids(*run.take(), with_daemon=random.random() < 0.5))
+    sleep(3, 10)
+    run.require_kept()
+    resume(processes)
+
+
+@fault("A virtual machine is paused")
+def paused_machine(run):
+    victims = run.take()
+    pause(processes := run.mesh.process_ids(*victims, with_daemon=True))
+    run.mesh.isolate(victims)
+    sleep(run.vote_seconds, run.vote_seconds + 8 * random.random())
+    run.mesh.repair()
+    resume(processes)
+
+
+@fault("A member is frozen during an outage of another")
+def frozen_member(run):
+    processes = run.mesh.process_ids(run.candidates.pop(), with_daemon=random.random() < 0.5)
+    run.mesh.isolate(run.take())
+    sleep(0, run.vote_seconds + 1)
+    pause(processes)
+    sleep(1, 3)
+    for end in random.sample([run.mesh.repair, lambda: resume(processes)], 2):
+        end()
+        sleep(0, 2)
+
+
+@fault("A second outage during the first")
+def second_outage(run):
+    run.mesh.isolate(run.take())
+    sleep(0, run.vote_seconds + 1)
+    run.mesh.isolate(run.take())
+    run.await_closing() if random.random() < 0.5 else sleep(0, run.vote_seconds)
+
+
+@fault("A node restarts during an outage of another")
+def restart(run):
+    run.mesh.isolate(run.take())
+    sleep(0, run.vote_seconds + 1)
+    run.mesh.start(*(restarted := run.take()))
+    run.mesh.send_traffic(restarted)
+    sleep(0, 2)
+
+
+@fault("Outage while a deployment introduces the option")
+def deployment(run):
+    old = random.sample(run.mesh.nodes, random.choice([1, 2]))
+    mixed_outage(run, old, "unguarded")
+
+
+@fault("Outage with a node that lacks the package")
+def plain_node(run):
+    mixed_outage(run, run.candidates[:1], "plain")
+
+
+def mixed_outage(run, old, kind):
+    run.replace(old, kind)
+    run.mesh.isolate(run.take())
+    run.require_kept("`disconnect_after`")
+    sleep(1, 2)
+    run.mesh.repair()
+    run.mesh.wait_until_complete(HEALING_SECONDS_MAX)
+    run.require_kept()
+    run.replace(old, "guarded")
+
+
+def main():
+    options = parse_arguments()
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    if os.geteuid() != 0:
+        os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+    options.logs.mkdir(parents=True, exist_ok=True)
+    context = multiprocessing.get_context("fork")
+    with tempfile.TemporaryDirectory() as directory:
+        build(Path(directory), options.program)
+        jobs = [(options, name, index, Path(directory)) for index, name in enumerate(options.variants)]
+        with context.Pool(len(jobs), maxtasksperchild=1) as pool:
+            records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
+    for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
+        print(table(records, key, labels))
+    failed = sum(bool(record["problems"]) for record in records)
+    # scripts/test.sh reads this line.
+    print(f"test result: {'FAILED' if failed else 'ok'}. {len(records) - failed} passed; {failed} failed")
+    return 1 if failed else 0
+
+
+def parse_arguments():
+    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+    epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
+    parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all")
+    parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS), help="default: all")
+    parser.add_argument("--runs", type=int, default=4, help="runs of each fault in each variant (default: 4)")
+    parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
+    parser.add_argument("--logs", type=Path, default=target / "bench/netsplits", help="directory of the logs")
+    return parser.parse_args()
+
+
+def run_series(options, variant, index, directory):
+    end_with_parent()
+    records = []
+    with (options.logs / f"{index}-{variant}.log").open("w", buffering=1) as log:
+        mesh = Mesh(VARIANTS[variant], directory, log)
+        for name in options.faults * options.runs:
+            if not mesh.processes:
+                form(mesh)
+            records.append(record := run_fault(mesh, name) | dict(variant=variant))
+            outcome = f"FAILED: {'; '.join(record['problems'])}; see {log.name}" if record["problems"] else "ok"
+            sys.stdout.write(f"test {name} ({variant}) ... {outcome}\n")
+            sys.stdout.flush()
+            if record["problems"]:
+                list(map(mesh.kill, mesh.nodes))
+    return records
+
+
+def form(mesh):
+    list(map(mesh.start, mesh.nodes))
+    if not mesh.wait_until_complete(HEALING_SECONDS_MAX):
+        raise RuntimeError(f"the cluster does not form; see {mesh.log.name}")
+    mesh.send_traffic(mesh.nodes)
+
+
+def run_fault(mesh, name):
+    # The wait moves the fault through the interval of the heartbeats.
+    sleep(0.5, 1)
+    mesh.losses.clear()
+    mesh.lines.clear()
+    mesh.note(f"fault {name}")
+    FAULTS[name](run := Run(mesh))
+    mesh.repair()
+    ended = now()
+    complete_at = mesh.wait_until_complete(HEALING_SECONDS_MAX)
+    is_hurt = any({loss.observer, loss.subject} <= {*run.healthy} for loss in mesh.losses)
+    problems = run.problems + ["healthy nodes lost a connection"] * is_hurt + ["the cluster does not heal"] * (not complete_at)
+    mesh.note(f"victims {run.victims}, problems {problems}")
+    has_closed = mesh.has_lost(run.healthy, run.victims)
+    healing = complete_at - ended if complete_at and has_closed else None
+    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing)
+
+
+def table(records, key, labels):
+    groups = defaultdict(list)
+    for record in records:
+        groups[labels[record[key]].label].append(record)
+    header = [key.capitalize(), "Runs", "Connections closed", "Healthy nodes lost one", "Connected again: median, worst"]
+    rows = [header, ["---"] * len(header)]
+    for label, group in [*groups.items(), ("**All**", records)]:
+        healing = [record["healing"] for record in group if record["healing"] is not None]
+        counts = [len(group), *(sum(record[field] for record in group) for field in ("has_closed", "is_hurt"))]
+        rows.append([label, *map(str, counts), f"{median(healing):.1f} s, {max(healing):.1f} s" if healing else "–"])
+    return "\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,139 @@
+//! Permission to connect a node.
+//!
+//! A connection is *stale* if it is silent although the daemon at its other end answers. That end may have
+//! closed it, and then a report of the loss will follow. So two nodes are connected only if neither of them, and
+//! none of their peers, has a stale connection.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::{Duration, Instant},
+};
+
+use cluster_core::{NodeName, Reason};
+
+use super::{
+    GuardOutput,
+    poll::{ConnectionTest, Poll},
+};
+use crate::{
+    message::{Clearance, NodeId},
+    peers::{Peer, Peers},
+};
+
+/// Time after which a node is dialled in any case. By then, Erlang's default tick has ended each dead
+/// connection, which takes at most 75 s.
+const WAIT_MAX: Duration = Duration::from_secs(90);
+
+#[derive(Debug, Default)]
+pub(super) struct Gate {
+    dials: BTreeMap<NodeName, Dial>,
+    /// Time of the first refusal of each node since its last connection or permission.
+    refused_since: BTreeMap<NodeName, Instant>,
+}
+
+#[derive(Debug)]
+struct Dial {
+    is_new: bool,
+    deadline: Instant,
+    /// What the last poll has found.
+    obstacle: Option<String>,
+}
+
+impl Gate {
+    pub(super) fn request(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+        self.dials.insert(name.clone(), Dial { is_new, deadline, obstacle: None });
+    }
+
+    pub(super) fn end_wait(&mut self, name: &NodeName) {
+        self.refused_since.remove(name);
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.dials.is_empty()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.dials.values().map(|dial| dial.deadline).min()
+    }
+
+    /// Returns the daemons whose answers are needed.
+    pub(super) fn targets(&self, peers: &Peers) -> impl Iterator<Item = NodeId> {
+        self.dials.keys().map(NodeId::of).filter(|id| peers.get(*id).is_some_and(Peer::is_alive))
+    }
+
+    /// Ends the dials that can be decided.
+    pub(super) fn decide(
+        &mut self,
+        peers: &Peers,
+        poll: Option<&Poll>,
+        now: Instant,
+        outputs: &mut VecDeque<GuardOutput>,
+    ) {
+        let poll = poll.filter(|poll| now <= poll.deadline);
+        self.dials.retain(|name, dial| {
+            let Some(result) = dial.result(name, peers, poll, now) else { return true };
+            let since = *self.refused_since.entry(name.clone()).or_insert(now);
+            let result = result.or_else(|reason| if now >= since + WAIT_MAX { Ok(()) } else { Err(reason) });
+            if result.is_ok() {
+                self.refused_since.remove(name);
+            }
+            outputs.push_back(GuardOutput::Dial(name.clone(), result));
+            false
+        });
+    }
+}
+
+impl Dial {
+    /// Returns the permission or the refusal, or `None` if the dial waits.
+    fn result(
+        &mut self,
+        name: &NodeName,
+        peers: &Peers,
+        poll: Option<&Poll>,
+        now: Instant,
+    ) -> Option<Result<(), Reason>> {
+        let peer = peers.get(NodeId::of(name));
+        let is_awaited = peer.is_some_and(|peer| peer.liveness().is_none());
+        match peer.filter(|peer| peer.is_guarded) {
+            // An attempt that is under way when the network returns would bypass the gate.
+            Some(peer) if peer.is_unreachable() => {
+                return Some(Err(refusal("its machine does not answer the failure detector")));
+            }
+            Some(peer) if peer.is_alive() && !peer.is_frozen => {}
+            _ if is_awaited => {}
+            _ => return Some(Ok(())),
+        }
+        if let Some((poll, (test, _))) = poll.and_then(|poll| Some((poll, poll.local.as_ref()?))) {
+            match (clearance(peers, test), poll.answer(name).map(|summary| summary.clearance)) {
+                (Clearance::Unguarded, _)
+                | (_, Some(Clearance::Unguarded))
+                | (Clearance::Clear, Some(Clearance::Clear)) => return Some(Ok(())),
+                (Clearance::Stale(id), _) => self.obstacle = Some(stale("this node", id, peers)),
+                (_, Some(Clearance::Stale(id))) => self.obstacle = Some(stale(name.as_str(), id, peers)),
+                (Clearance::Clear, None) => {}
+            }
+        }
+        let obstacle =
+            self.obstacle.as_deref().unwrap_or("the two nodes have not tested their connections yet");
+        (now >= self.deadline).then(|| if self.is_new { Ok(()) } else { Err(refusal(obstacle)) })
+    }
+}
+
+/// Returns whether the local node may be connected.
+pub(super) fn clearance(peers: &Peers, test: &ConnectionTest) -> Clearance {
+    if test.connected.iter().any(|name| !peers.is_guarded(name) && !test.silent.contains(name)) {
+        return Clearance::Unguarded;
+    }
+    let can_close = |peer: &Peer| peer.is_guarded && peer.is_alive() && !peer.is_frozen;
+    let mut silent = test.silent.iter().map(NodeId::of);
+    silent.find(|id| peers.get(*id).is_some_and(can_close)).map_or(Clearance::Clear, Clearance::Stale)
+}
+
+fn stale(holder: &str, other: NodeId, peers: &Peers) -> String {
+    let other = peers.get(other).map_or("a node", |peer| peer.name.as_str());
+    format!("{holder} or one of its peers has a silent connection to {other}")
+}
+
+fn refusal(obstacle: &str) -> Reason {
+    Reason::new(format!("`disconnect_after` delays the connection, for at most {WAIT_MAX:?}: {obstacle}"))
+}

@@ -1,0 +1,273 @@
+//! Closes the Erlang connections to dead machines early, so that healthy nodes lose none.
+//!
+//! A node that loses a connection reports this to all its peers, and their [`global`] disconnects the lost node
+//! too. So a node that returns after an outage splits the healthy nodes, if one of them still listens to it.
+//! Three rules prevent that:
+//!
+//! 1. The remaining nodes close together, or not at all: see [`vote`].
+//! 2. Traffic does not open a lost connection. The package for Erlang sets `dist_auto_connect` for that.
+//! 3. Two nodes are connected again only when no report can follow: see [`gate`].
+//!
+//! Rules 1 and 3 use a *poll*: a daemon requests a [`ConnectionTest`] from its own node and from other daemons.
+//! Each daemon answers with a [`Summary`] of a test that began after the request.
+//!
+//! [`global`]: https://www.erlang.org/doc/apps/kernel/global.html#prevent_overlapping_partitions
+
+mod gate;
+mod poll;
+mod vote;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::{Duration, Instant},
+};
+
+use cluster_core::{NodeName, Reason};
+use cluster_datagram::Endpoint;
+
+pub use self::poll::ConnectionTest;
+use self::{gate::Gate, poll::Poll, vote::Vote};
+use crate::{
+    detector::{Detector, HEARTBEAT_INTERVAL},
+    message::{Body, GuardMessage, Message, NodeId, Summary},
+};
+
+/// Copies of each message. They are sent together, because a late copy would describe an earlier state.
+const COPIES: usize = 3;
+/// Maximum number of daemons that wait for the next test. Further ones repeat their request.
+const REQUESTS_MAX: usize = 4_096;
+
+/// Work that a [`Guard`] requests. Its messages are outputs of the [`Detector`].
+#[derive(Debug, PartialEq, Eq)]
+pub enum GuardOutput {
+    /// Ping all connections with this time limit, and pass the result to [`Guard::handle_test`].
+    Test(Duration),
+    /// Close the connections to these nodes immediately.
+    Close(Vec<NodeName>),
+    /// Log why the connection to an unreachable node stays open.
+    Kept(NodeName, Reason),
+    /// Result of [`Guard::request_dial`]: connect the node now, or let the attempt fail.
+    Dial(NodeName, Result<(), Reason>),
+}
+
+/// Decides when the local node closes and opens connections. It uses the results and the messages of a
+/// [`Detector`] whose description [`is_guarded`](crate::Description::is_guarded).
+///
+/// After each input of either machine, call [`Guard::advance`], and take the outputs of both.
+#[derive(Debug)]
+pub struct Guard {
+    vote: Vote,
+    gate: Gate,
+    /// Poll of this daemon, and the number of the last one.
+    poll: Option<Poll>,
+    polls: u32,
+    /// Earliest time of the next poll for a dial.
+    resumes_at: Option<Instant>,
+    /// Running test: its start, and the requests that it answers.
+    test: Option<(Instant, Requests)>,
+    waiting: Requests,
+    outputs: VecDeque<GuardOutput>,
+}
+
+/// Last request of each daemon, including the local one.
+type Requests = BTreeMap<NodeId, Request>;
+
+#[derive(Debug, Clone, Copy)]
+struct Request {
+    /// `None` for the local daemon.
+    from: Option<Endpoint>,
+    poll: u32,
+    is_vote: bool,
+}
+
+impl Guard {
+    /// Creates a guard that closes a connection when its node has been unreachable for this time.
+    #[must_use]
+    pub fn new(disconnect_after: Duration) -> Self {
+        Self {
+            vote: Vote::new(disconnect_after),
+            gate: Gate::default(),
+            poll: None,
+            polls: 0,
+            resumes_at: None,
+            test: None,
+            waiting: Requests::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Requests the permission to connect a node. [`GuardOutput::Dial`] follows until `deadline`. If the node
+    /// `is_new`, no connection to it was lost, and so the deadline gives the permission.
+    pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+        self.gate.request(name, is_new, deadline);
+    }
+
+    /// Ends the wait for a node, because it is connected, or is no longer a member.
+    pub fn end_wait(&mut self, name: &NodeName) {
+        self.gate.end_wait(name);
+    }
+
+    /// Returns what happens to the connection of a member that does not answer, as a sentence.
+    #[must_use]
+    pub fn explain(&self, detector: &Detector, name: &NodeName, now: Instant) -> Option<String> {
+        self.vote.explain(&detector.peers, NodeId::of(name), now)
+    }
+
+    /// Handles a message. Pass it to the detector too.
+    pub fn handle_message(&mut self, detector: &Detector, from: Endpoint, message: &Message, now: Instant) {
+        let (sender, Body::Guard(body)) = (message.sender, &message.body) else { return };
+        match *body {
+            _ if sender == detector.id => {}
+            GuardMessage::Request { poll, is_vote } => {
+                if is_vote {
+                    self.vote.postpone(now + poll_time(detector));
+                }
+                let running = self.test.as_ref().and_then(|(_, requests)| requests.get(&sender));
+                if running.is_none_or(|request| request.poll != poll) && self.waiting.len() < REQUESTS_MAX {
+                    self.waiting.insert(sender, Request { from: Some(from), poll, is_vote });
+                }
+            }
+            GuardMessage::Answer { poll, summary } => {
+                if let Some(current) = self.poll.as_mut().filter(|current| current.number == poll) {
+                    current.handle_answer(sender, summary);
+                }
+            }
+            GuardMessage::Close { group } => self.outputs.extend(self.vote.close(group)),
+        }
+    }
+
+    /// Handles the result of [`GuardOutput::Test`]. `None` means that the test has failed.
+    pub fn handle_test(&mut self, detector: &mut Detector, test: Option<ConnectionTest>, now: Instant) {
+        let Some((began, requests)) = self.test.take() else { return };
+        // After a pause of the node, its result describes the time before the pause.
+        let Some(test) = test.filter(|_| now <= began + poll_time(detector)) else { return };
+        self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
+        let ballot = self.vote.ballot(detector, &test, now);
+        let summary = Summary { group: ballot.group, clearance: gate::clearance(&detector.peers, &test) };
+        let leader = requests.iter().find(|(_, request)| request.is_vote && request.from.is_some());
+        if let Some((leader, _)) = leader {
+            self.outputs.extend(self.vote.handle_poll(detector, *leader, &test, now));
+        }
+        for Request { from, poll, .. } in requests.into_values() {
+            match (from, &mut self.poll) {
+                (Some(from), _) => {
+                    detector.send(vec![from; COPIES], Body::Guard(GuardMessage::Answer { poll, summary }));
+                }
+                (None, Some(own)) if own.number == poll => own.local = Some((test.clone(), ballot.clone())),
+                (None, _) => {}
+            }
+        }
+    }
+
+    /// Follows the detector and the time.
+    pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
+        self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
+        self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs);
+        self.count_votes(detector, now);
+        self.end_poll(detector, now);
+        self.start_poll(detector, now);
+        if let Some(poll) = &mut self.poll {
+            let voters = detector.peers.guarded().filter(|_| poll.is_vote);
+            let request = GuardMessage::Request { poll: poll.number, is_vote: poll.is_vote };
+            let new = poll.add(voters.chain(self.gate.targets(&detector.peers)).collect());
+            broadcast(detector, &new, request);
+        }
+        if self.test.is_none() && !self.waiting.is_empty() {
+            // A connection repeats lost data only after seconds. These probes find a node that has just returned.
+            self.vote.overdue(now).for_each(|id| detector.probe_again(id, now));
+            self.test = Some((now, std::mem::take(&mut self.waiting)));
+            self.outputs.push_back(GuardOutput::Test(ping_time(detector)));
+        }
+    }
+
+    /// Returns when to call [`Guard::advance`] next.
+    #[must_use]
+    pub fn poll_timeout(&self, detector: &Detector) -> Option<Instant> {
+        let is_voting = self.poll.as_ref().is_some_and(|poll| poll.is_vote);
+        let vote_at = self.vote_at(detector).filter(|_| !is_voting);
+        let deadline = self.poll.as_ref().map(|poll| poll.deadline);
+        [vote_at, deadline, self.resumes_at, self.gate.poll_timeout()].into_iter().flatten().min()
+    }
+
+    /// Returns the next output, and removes it.
+    pub fn poll_output(&mut self) -> Option<GuardOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// Closes the connections on all nodes, if the poll of this daemon is unanimous.
+    fn count_votes(&mut self, detector: &mut Detector, now: Instant) {
+        let poll = self.poll.as_ref().filter(|poll| poll.is_vote && now <= poll.deadline);
+        if let Some(ballot) = poll.and_then(|poll| self.vote.count(poll, now)) {
+            let voters: Vec<_> = ballot.voters.iter().map(NodeId::of).collect();
+            broadcast(detector, &voters, GuardMessage::Close { group: ballot.group });
+            self.outputs.extend(self.vote.close(ballot.group));
+            self.poll = None;
+        }
+    }
+
+    fn end_poll(&mut self, detector: &Detector, now: Instant) {
+        if let Some(poll) = self.poll.take_if(|poll| poll.deadline <= now || poll.is_complete()) {
+            if poll.is_vote {
+                self.outputs.extend(self.vote.handle_failure(detector, &poll, now));
+            }
+            self.resumes_at = self.gate.is_waiting().then(|| now + step_time(detector));
+        }
+    }
+
+    /// Starts a poll if one is needed. A vote replaces a poll that only serves dials.
+    fn start_poll(&mut self, detector: &Detector, now: Instant) {
+        self.resumes_at.take_if(|at| *at <= now);
+        let is_vote = self.vote_at(detector).is_some_and(|at| at <= now);
+        let is_needed = match &self.poll {
+            Some(poll) => is_vote && !poll.is_vote,
+            None => is_vote || (self.gate.is_waiting() && self.resumes_at.is_none()),
+        };
+        if is_needed {
+            let deadline = now + poll_time(detector);
+            if is_vote {
+                self.vote.postpone(deadline);
+            }
+            self.polls = self.polls.wrapping_add(1);
+            self.poll = Some(Poll::new(self.polls, is_vote, deadline));
+            self.waiting.insert(detector.id, Request { from: None, poll: self.polls, is_vote });
+        }
+    }
+
+    /// Returns when this daemon starts a vote. The daemons take turns, so usually only the first one has to.
+    fn vote_at(&self, detector: &Detector) -> Option<Instant> {
+        let due = self.vote.due()?;
+        let turn = detector.peers.guarded().take_while(|id| *id < detector.id).count();
+        Some(due + step_time(detector) * u32::try_from(turn).unwrap_or(u32::MAX))
+    }
+}
+
+fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
+    let endpoints = detector.peers.endpoints(ids, detector.transports());
+    detector.send(endpoints.repeat(COPIES), Body::Guard(message));
+}
+
+/// Whether no daemon has sent anything for so long that a test would end after an outage of the time-out.
+///
+/// Without witnesses, the detector needs seconds for its conclusions. But a node that is cut off should close before
+/// the others do: a node that has just started may connect it without the gate. Two nodes cannot hurt a third one.
+fn is_cut_off(detector: &Detector, now: Instant) -> bool {
+    let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);
+    let peers = detector.peers.alive().len() + detector.peers.dead().len();
+    peers > 1 && silence >= HEARTBEAT_INTERVAL + detector.options.timeout
+}
+
+/// Returns the time limit of a poll: a round trip, a running test, and the own test.
+fn poll_time(detector: &Detector) -> Duration {
+    detector.options.timeout + ping_time(detector)
+}
+
+/// Returns the time limit of a ping. The time-out of the detector is at least three round trips. The default
+/// also exceeds the 200 ms after which TCP stops sending new data on a connection without answers.
+fn ping_time(detector: &Detector) -> Duration {
+    detector.options.timeout / 3
+}
+
+/// Returns the time between two turns, and between two polls for a dial.
+fn step_time(detector: &Detector) -> Duration {
+    detector.options.timeout / 16
+}

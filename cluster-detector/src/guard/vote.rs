@@ -1,0 +1,260 @@
+//! Agreement to close the connections to unreachable nodes.
+//!
+//! The *group* of a node is the node itself and the visible nodes that it would stay connected to. If all nodes
+//! of a group have that same group, no connection leaves it after the closing. So no report can enter it. A node
+//! that is frozen, or has no guard, sends no answer, and so prevents the closing.
+//!
+//! The order to close takes one trip through the network. A reset that returns as a report needs two.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use cluster_core::{Liveness, NodeName, Reason};
+
+use super::{
+    GuardOutput,
+    poll::{Ballot, ConnectionTest, Poll},
+};
+use crate::{
+    detector::Detector,
+    message::{Group, NodeId},
+    peers::{Peer, Peers},
+};
+
+const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, let each topology report all of them, and start other nodes as hidden";
+/// Time after which further votes show that another node disagrees. Before, two votes may only overlap.
+const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Vote {
+    disconnect_after: Duration,
+    unreachable: BTreeMap<NodeId, Unreachable>,
+    /// End of the last vote of any daemon.
+    postponed_until: Option<Instant>,
+    /// Last ballot that closes something. It stays valid if a node returns, because others may have closed.
+    cast: Option<Ballot>,
+}
+
+#[derive(Debug)]
+struct Unreachable {
+    name: NodeName,
+    /// Time from which the connection may be closed.
+    due: Instant,
+    connection: Connection,
+}
+
+/// Connection to an unreachable node. The last two states end only with an answer of the node.
+#[derive(Debug, PartialEq, Eq)]
+enum Connection {
+    /// The first vote leads to one of the other states.
+    Open,
+    /// This daemon has agreed in all votes since this time.
+    Voted(Instant),
+    /// The last vote has failed, for this reason.
+    Kept(Reason),
+    Closed,
+    /// A test found no visible connection.
+    Absent,
+}
+
+impl Vote {
+    pub(super) fn new(disconnect_after: Duration) -> Self {
+        Self { disconnect_after, unreachable: BTreeMap::new(), postponed_until: None, cast: None }
+    }
+
+    /// Follows the conclusions of the detector. If the local node `is_cut_off`, its living peers count as
+    /// unreachable too, unless their machines answer.
+    pub(super) fn follow(&mut self, detector: &Detector, is_cut_off: bool, now: Instant) -> Vec<GuardOutput> {
+        let peers = &detector.peers;
+        let is_lost =
+            |id: &NodeId| is_cut_off && peers.alive().contains(id) && !detector.has_reached_machine(*id);
+        let unreachable = |id: &NodeId| peers.get(*id).filter(|peer| peer.is_unreachable() || is_lost(id));
+        let candidates = peers.dead().iter().chain(peers.alive().iter().take_while(|_| is_cut_off));
+        for (id, peer) in candidates.filter_map(|id| Some((*id, unreachable(id)?))) {
+            self.unreachable.entry(id).or_insert_with(|| Unreachable {
+                name: peer.name.clone(),
+                due: now + self.disconnect_after,
+                connection: Connection::Open,
+            });
+        }
+        let ended = self.unreachable.extract_if(.., |id, _| unreachable(id).is_none());
+        let removed = ended.filter(|(id, node)| peers.get(*id).is_none() && node.is_open());
+        let reason = || {
+            Reason::new("the node is no longer a member")
+                .with_help("lower `disconnect_after`, or raise `prune.after`")
+        };
+        removed.map(|(_, node)| GuardOutput::Kept(node.name, reason())).collect()
+    }
+
+    /// Returns the earliest time of the next vote.
+    pub(super) fn due(&self) -> Option<Instant> {
+        let due = self.unreachable.values().filter(|node| node.is_open()).map(|node| node.due).min()?;
+        Some(self.postponed_until.map_or(due, |until| until.max(due)))
+    }
+
+    pub(super) fn postpone(&mut self, until: Instant) {
+        self.postponed_until = Some(until);
+    }
+
+    /// Returns the nodes whose connections should be closed by now.
+    pub(super) fn overdue(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.unreachable.iter().filter(move |(_, node)| node.is_overdue(now)).map(|(id, _)| *id)
+    }
+
+    /// Returns the ballot of the local node.
+    pub(super) fn ballot(&mut self, detector: &Detector, test: &ConnectionTest, now: Instant) -> Ballot {
+        for node in self.unreachable.values_mut() {
+            if node.is_overdue(now) && !test.connected.contains(&node.name) {
+                node.connection = Connection::Absent;
+            }
+        }
+        let is_closing =
+            |name: &NodeName| self.is_overdue(name, now) && objection(detector, name, test).is_none();
+        let (closing, voters): (Vec<_>, Vec<_>) = test.connected.iter().cloned().partition(is_closing);
+        let group = Group::of(voters.iter().map(NodeId::of).chain([detector.id]));
+        let ballot = Ballot { closing, voters, group };
+        if ballot.closing.is_empty() {
+            self.cast.take_if(|earlier| earlier.group == group);
+        } else {
+            self.cast = Some(ballot.clone());
+        }
+        ballot
+    }
+
+    /// Returns the ballot of the local node, if all its voters agree.
+    pub(super) fn count<'a>(&self, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
+        let (_, ballot) = poll.local.as_ref()?;
+        let agrees = |voter| poll.answer(voter).is_some_and(|summary| summary.group == ballot.group);
+        let is_current =
+            !ballot.closing.is_empty() && ballot.closing.iter().all(|it| self.is_overdue(it, now));
+        (is_current && ballot.voters.iter().all(agrees)).then_some(ballot)
+    }
+
+    /// Carries out the ballot of the local node for a group.
+    pub(super) fn close(&mut self, group: Group) -> Option<GuardOutput> {
+        let Ballot { closing, .. } = self.cast.take_if(|ballot| ballot.group == group)?;
+        for node in self.unreachable.values_mut().filter(|node| closing.contains(&node.name)) {
+            node.connection = Connection::Closed;
+        }
+        Some(GuardOutput::Close(closing))
+    }
+
+    /// Handles a vote of this daemon that has closed nothing.
+    pub(super) fn handle_failure(
+        &mut self,
+        detector: &Detector,
+        poll: &Poll,
+        now: Instant,
+    ) -> Vec<GuardOutput> {
+        let Some((test, ballot)) = &poll.local else {
+            return self.keep(now, |_| Some("the local node does not test its connections in time".into()));
+        };
+        let dissent = ballot.voters.iter().find_map(|voter| match poll.answer(voter) {
+            Some(summary) if summary.group == ballot.group => None,
+            Some(_) => Some(format!("{voter} would keep other connections than this node")),
+            None => Some(format!("{voter} does not answer the vote")),
+        });
+        let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
+        self.keep(now, |node| objection(detector, &node.name, test).or_else(|| cause.clone()))
+    }
+
+    /// Handles a vote of another daemon. Only that `leader` receives the answers.
+    pub(super) fn handle_poll(
+        &mut self,
+        detector: &Detector,
+        leader: NodeId,
+        test: &ConnectionTest,
+        now: Instant,
+    ) -> Vec<GuardOutput> {
+        let doubt = self.doubt(&detector.peers, test, now);
+        let leader = detector.peers.get(leader).map_or("another node", |peer| peer.name.as_str());
+        let dissent =
+            Reason::new(format!("the connected nodes do not agree; the log of {leader} has the cause"));
+        self.keep(now, |node| {
+            let known = objection(detector, &node.name, test).or_else(|| doubt.clone());
+            let has_failed = match &node.connection {
+                Connection::Voted(since) => now >= *since + AGREEMENT_TIME_MAX,
+                connection => *connection == Connection::Kept(dissent.clone()),
+            };
+            known.or_else(|| has_failed.then(|| dissent.clone()))
+        })
+    }
+
+    pub(super) fn explain(&self, peers: &Peers, id: NodeId, now: Instant) -> Option<String> {
+        let Some(Unreachable { due, connection, .. }) = self.unreachable.get(&id) else {
+            let is_frozen = |peer: &Peer| peer.is_frozen || peer.liveness() == Some(Liveness::Frozen);
+            let text = "its connection is not closed early, because its machine answers";
+            return peers.get(id).is_some_and(is_frozen).then(|| text.to_owned());
+        };
+        Some(match connection {
+            Connection::Open | Connection::Voted(_) => {
+                let seconds = due.saturating_duration_since(now).as_secs_f64().ceil();
+                format!("its connection is closed in {seconds}s, if all connected nodes agree")
+            }
+            Connection::Kept(reason) => {
+                let help = reason.help().map(|help| format!("; {help}")).unwrap_or_default();
+                format!("its connection is not closed early: {reason}{help}")
+            }
+            Connection::Closed => "its connection was closed, because all connected nodes agreed".to_owned(),
+            Connection::Absent => "it has no visible connection to close".to_owned(),
+        })
+    }
+
+    /// Returns a connected node that cannot vote, as far as the local test shows.
+    fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
+        let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
+        if let Some(name) = voters.clone().find(|name| !peers.is_guarded(name)) {
+            let reason = format!("{name} is connected, and is no member with `disconnect_after`");
+            return Some(Reason::new(reason).with_help(UNGUARDED_HELP));
+        }
+        let silent = voters.find(|name| test.silent.contains(name))?;
+        Some(Reason::new(format!("{silent} does not answer either, and may be paused")))
+    }
+
+    /// Records why overdue connections stay open. Returns the reasons that are new.
+    fn keep(&mut self, now: Instant, reason: impl Fn(&Unreachable) -> Option<Reason>) -> Vec<GuardOutput> {
+        let mut changes = Vec::new();
+        for node in self.unreachable.values_mut().filter(|node| node.is_overdue(now)) {
+            let since = if let Connection::Voted(since) = node.connection { since } else { now };
+            let next = reason(node).map_or(Connection::Voted(since), Connection::Kept);
+            if let Connection::Kept(reason) = &next
+                && next != node.connection
+            {
+                changes.push(GuardOutput::Kept(node.name.clone(), reason.clone()));
+            }
+            node.connection = next;
+        }
+        changes
+    }
+
+    fn is_overdue(&self, name: &NodeName, now: Instant) -> bool {
+        self.unreachable.get(&NodeId::of(name)).is_some_and(|node| node.is_overdue(now))
+    }
+}
+
+impl Unreachable {
+    fn is_open(&self) -> bool {
+        !matches!(self.connection, Connection::Closed | Connection::Absent)
+    }
+
+    fn is_overdue(&self, now: Instant) -> bool {
+        self.is_open() && self.due <= now
+    }
+}
+
+/// Returns why the connection to an unreachable node must stay, whatever the other nodes find.
+fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
+    if !test.silent.contains(name) {
+        let help = "allow the port of the failure detector for UDP and TCP";
+        Some(Reason::new("the node answers over this connection").with_help(help))
+    } else if detector.has_reached_machine(NodeId::of(name)) {
+        Some("its machine answers again, so the node may be paused".into())
+    } else if !detector.peers.is_guarded(name) {
+        // Such a node would connect again without waiting.
+        Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
+    } else {
+        None
+    }
+}

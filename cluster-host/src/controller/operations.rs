@@ -1,0 +1,66 @@
+//! Passes the operations that the membership requests to the connectors.
+
+use cluster_core::{
+    MemberState, Reason,
+    membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
+};
+use cluster_sdk::Operation;
+
+use super::{Controller, FailureDetector, instance::SupervisedInstance, spec::InstanceId};
+use crate::clock;
+
+impl Controller {
+    /// Carries out an effect. With `disconnect_after`, an attempt to connect an Erlang node waits for its guard.
+    pub(super) fn execute(&mut self, effect: Effect) {
+        let guard = self.detector.as_mut().and_then(FailureDetector::guard);
+        let is_stdio =
+            |id| self.instances.get(&InstanceId::Connector(id)).is_some_and(|it| it.spec.name == "stdio");
+        match (guard, &effect) {
+            (Some(guard), Effect::Connect { connector, node, .. }) if is_stdio(*connector) => {
+                let snapshot = self.membership.snapshot();
+                let is_new =
+                    snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
+                return guard.hold(effect, is_new, clock::now().instant);
+            }
+            (Some(guard), Effect::Cancel { .. }) => guard.cancel(|held| identity(held) == identity(&effect)),
+            _ => {}
+        }
+        self.submit(effect, Ok(()));
+    }
+
+    /// Passes an effect to its connector, or lets it fail without the `permission`.
+    pub(super) fn submit(&mut self, effect: Effect, permission: Result<(), Reason>) {
+        let (connector, operation) = identity(&effect);
+        let running =
+            self.instances.get(&InstanceId::Connector(connector)).and_then(SupervisedInstance::running);
+        let (request, deadline) = match effect {
+            Effect::Connect { node, deadline, .. } => (Operation::Connect(node), deadline),
+            Effect::Disconnect { node, deadline, .. } => (Operation::Disconnect(node), deadline),
+            Effect::List { deadline, .. } => (Operation::List, deadline),
+            Effect::Cancel { .. } => {
+                return running.into_iter().for_each(|(plugin, _)| plugin.cancel(operation.0));
+            }
+        };
+        let submitted = permission.and_then(|()| {
+            let is_submitted = running.is_some_and(|(plugin, callbacks)| {
+                if request == Operation::List {
+                    callbacks.expect_list(operation);
+                }
+                plugin.submit(operation.0, &request, deadline).is_ok()
+            });
+            if is_submitted { Ok(()) } else { Err("the connector does not run".into()) }
+        });
+        if let Err(reason) = submitted {
+            let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
+            self.membership.handle_connector(connector, completed, clock::now());
+        }
+    }
+}
+
+fn identity(effect: &Effect) -> (ConnectorId, OperationId) {
+    let (Effect::Connect { connector, operation, .. }
+    | Effect::Disconnect { connector, operation, .. }
+    | Effect::List { connector, operation, .. }
+    | Effect::Cancel { connector, operation }) = effect;
+    (*connector, *operation)
+}

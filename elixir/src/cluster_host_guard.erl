@@ -1,0 +1,76 @@
+%% The part of `disconnect_after` that runs in the node: it tests and closes connections. cluster-host decides
+%% when. Only functions of OTP are called on other nodes, because they may run without this package.
+-module(cluster_host_guard).
+-export([enable/0, test/1, close/1, complete_mesh/1]).
+
+%% Time limit of each step before the closing. All nodes must close at about the same time.
+-define(STEP_MS_MAX, 50).
+%% Time limit for the list of the peers of a new node.
+-define(PEERS_MS_MAX, 5000).
+
+%% Keeps messages, calls and monitors from opening a lost connection.
+-spec enable() -> ok.
+enable() ->
+    case application:get_env(kernel, dist_auto_connect) of
+        {ok, never} -> ok;
+        _ -> application:set_env(kernel, dist_auto_connect, once)
+    end.
+
+%% Pings each visible node, and then each node that only a peer is connected to. Each step has the time limit.
+-spec test(non_neg_integer()) -> #{nodes := [node()], silent := [node()]} | #{error := binary()}.
+test(Timeout) ->
+    Nodes = nodes(),
+    %% With this, the reports of earlier losses are sent before the pings.
+    Flushed = each([fun() -> sys:statistics(global_name_server, get) end], Timeout),
+    Answers = lists:zip(Nodes, each([fun() -> erpc:call(Node, erlang, nodes, []) end || Node <- Nodes], Timeout)),
+    Further = [{Peer, Node} || {Peer, {ok, Theirs}} <- Answers, Node <- Theirs -- [node() | Nodes]],
+    Pings = [fun() -> erpc:call(Peer, erpc, call, [Node, erlang, node, [], Timeout]) end || {Peer, Node} <- Further],
+    Silent = [Node || {Node, failed} <- Answers] ++ [Node || {{_, Node}, failed} <- lists:zip(Further, each(Pings, Timeout))],
+    case {Flushed, Silent} of
+        %% A silent connection would explain it: `global` is suspended while it sends to a full connection.
+        {[failed], []} -> #{error => <<"global does not answer">>};
+        _ -> #{nodes => nodes(), silent => lists:usort(Silent)}
+    end.
+
+%% Closes connections immediately. It avoids `net_kernel`, which hung in tests with OTP 29.0.1.
+-spec close([node()]) -> ok.
+close(Nodes) ->
+    Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
+    %% With lingering, the kernel would deliver the reports of these losses after the outage.
+    each([fun() -> [inet:setopts(Socket, [{linger, {true, 0}}]) || Socket <- sockets(It)] end || It <- Controllers], ?STEP_MS_MAX),
+    %% A node that closes all connections in this way reports no loss. OTP 25.1 has added the function.
+    nodes() -- Nodes =:= [] andalso each([fun() -> apply(global, disconnect, []) end], ?STEP_MS_MAX),
+    lists:foreach(fun(Controller) -> exit(Controller, kill) end, Controllers).
+
+%% With TLS, a process controls the connection, and another child of its supervisor owns the socket.
+sockets(Controller) when is_port(Controller) ->
+    [Controller];
+sockets(Controller) ->
+    {tls_sender, _, _} = proc_lib:translate_initial_call(Controller),
+    {parent, Supervisor} = process_info(Controller, parent),
+    [Port || {_, Child, _, _} <- supervisor:which_children(Supervisor), Port <- element(2, process_info(Child, links)), is_port(Port)].
+
+%% Connects the peers of a new peer. `global` expects this, and `once` prevents it for nodes that were lost.
+-spec complete_mesh(node()) -> ok.
+complete_mesh(Node) ->
+    IsMesh = lists:member(Node, nodes()) andalso application:get_env(kernel, dist_auto_connect) =:= {ok, once} andalso
+        application:get_env(kernel, connect_all, true) andalso application:get_env(kernel, global_groups, []) =:= [],
+    case IsMesh andalso each([fun() -> erpc:call(Node, erlang, nodes, []) end], ?PEERS_MS_MAX) of
+        [{ok, Peers}] -> lists:foreach(fun(Peer) -> spawn(net_kernel, connect_node, [Peer]) end, Peers -- [node() | nodes()]);
+        _ -> ok
+    end.
+
+%% Runs each function in a process of its own, because a full connection suspends the sender.
+each(Functions, Timeout) ->
+    Deadline = erlang:monotonic_time(millisecond) + Timeout,
+    Running = [spawn_monitor(fun() -> exit(try {ok, Function()} catch _:_ -> failed end) end) || Function <- Functions],
+    [await(Process, Deadline) || Process <- Running].
+
+await({Pid, Monitor}, Deadline) ->
+    receive
+        {'DOWN', Monitor, _, _, Result} -> Result
+    after max(0, Deadline - erlang:monotonic_time(millisecond)) ->
+        demonitor(Monitor, [flush]),
+        exit(Pid, kill),
+        failed
+    end.

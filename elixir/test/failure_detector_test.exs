@@ -1,0 +1,99 @@
+defmodule FailureDetectorTest do
+  @moduledoc "`benches/failure_detection/netsplits.py` has the tests of `disconnect_after` that need a network."
+  use ExUnit.Case
+  import TestNode
+
+  defp start_all(bases, detector) do
+    unique = System.unique_integer([:positive])
+    names = for base <- bases, do: "#{base}#{unique}@127.0.0.1"
+    options = [failure_detector: detector, topologies: [shop: [strategy: "epmd", config: [hosts: names]]]]
+    nodes = Enum.map(names, &start_clustered(&1, options))
+    wait_for_cluster(nodes)
+    for a <- nodes, b <- nodes -- [a], do: wait_until(fn -> explain(a, b.name) =~ "  alive at" end)
+    for node <- nodes, do: :ok = call(node, :global, :sync, [])
+    nodes
+  end
+
+  defp explain(node, name), do: call(node, ClusterHost, :explain, [name])
+  defp member(node, other), do: Enum.find(call(node, ClusterHost, :members, []), &(&1.name == other.name))
+
+  test "a frozen node is down, and keeps its connections" do
+    [a, frozen] = start_all(~w(a frozen), disconnect_after: 0)
+    {_, 0} = System.cmd("kill", ["-STOP", "#{frozen.pid}"])
+    wait_until(fn -> match?(%{state: :down, reason_code: :frozen}, member(a, frozen)) end)
+    assert call(a, :erlang, :nodes, []) == [frozen.name]
+    assert explain(a, frozen.name) =~ "its connection is not closed early, because its machine answers"
+
+    {_, 0} = System.cmd("kill", ["-CONT", "#{frozen.pid}"])
+    wait_until(fn -> member(a, frozen).state == :up end)
+    refute File.read!(a.log) =~ "connection_closed"
+  end
+
+  test "a node whose server is delayed is not frozen" do
+    [a, busy] = start_all(~w(a busy), true)
+    follow(a)
+    :ok = call(busy, :sys, :suspend, [:cluster_host])
+    Process.sleep(7_000)
+    :ok = call(busy, :sys, :resume, [:cluster_host])
+    assert events(a) == []
+  end
+
+  test "with disconnect_after, a message does not open a lost connection, and a new peer does" do
+    [a] = start_all(~w(a), disconnect_after: 3_000)
+    [lost, bridge] = for name <- ~w(lost bridge), do: start(name)
+    assert call(a, :rpc, :call, [lost.name, :erlang, :node, []]) == lost.name
+    call(lost, :application, :set_env, [:kernel, :dist_auto_connect, :once])
+    call(a, :erlang, :disconnect_node, [lost.name])
+    wait_for_cluster([lost])
+    assert call(a, :rpc, :call, [lost.name, :erlang, :node, []]) == {:badrpc, :nodedown}
+
+    assert call(bridge, :net_kernel, :connect_node, [lost.name])
+    assert call(bridge, :net_kernel, :connect_node, [a.name])
+    wait_for_cluster([a, lost, bridge])
+    refute File.read!(a.log) =~ "failed to connect"
+  end
+
+  test "without disconnect_after, dist_auto_connect is not changed" do
+    [a] = start_all(~w(a), true)
+    assert call(a, :application, :get_env, [:kernel, :dist_auto_connect]) == :undefined
+  end
+
+  test "disconnect_after is refused where it cannot work" do
+    a = start("a")
+    define(a, "defmodule Cluster.Supervisor do end; defmodule Shop.OwnStrategy do end")
+    shop = [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]]]
+
+    for {topology, text} <- [
+          {shop ++ [connect: "none"], "the failure detector watches none"},
+          {shop ++ [failure_detector: false], "the failure detector watches none"},
+          {[strategy: Shop.OwnStrategy], "libcluster runs the topology shop"}
+        ] do
+      options = [failure_detector: [disconnect_after: 0], topologies: [shop: topology]]
+      assert {:error, {:invalid_configuration, message}} = call(a, :cluster_host, :start_link, [options])
+      assert message =~ "failure_detector.disconnect_after: "
+      assert message =~ text
+    end
+  end
+
+  test "the log names a visitor that reaches only one member" do
+    [a, b] = start_all(~w(a b), true)
+    visitor = start("visitor")
+    call(visitor, :erlang, :set_cookie, [b.name, :other])
+    # If the member gave up first, `global` would disconnect the visitor instead.
+    call(b, :application, :set_env, [:kernel, :global_connect_retries, 1_000])
+    assert call(visitor, :net_kernel, :connect_node, [a.name])
+    for node <- [a, b], do: wait_for_log(node, "visitor=#{visitor.name}")
+  end
+
+  test "explain shows the name that epmd lists at a discovered address" do
+    unique = System.unique_integer([:positive])
+    [old, new] = for image <- ~w(old new), do: "a-#{image}#{unique}@127.0.0.1"
+    start_clustered(new, failure_detector: true)
+    topologies = [shop: [strategy: "epmd", config: [hosts: [old]]]]
+    a = start_clustered("a", failure_detector: true, topologies: topologies)
+    text = wait_until(fn -> with text <- explain(a, :"#{old}"), do: text =~ "unanswered" && text end)
+    [headline | _] = String.split(text, "\n")
+    assert headline =~ ~r/is not registered at epmd on 127.0.0.1; registered there: .*#{new}/
+    refute text =~ "secret"
+  end
+end

@@ -1,0 +1,287 @@
+//! `disconnect_after`: the real guards and detectors, with a model of the Erlang connections. The limits are those of
+//! `docs/guides/dead-machines.md`.
+#![cfg(test)]
+
+use std::{ops::Range, time::Duration};
+
+use cluster_detector::GuardOutput;
+use simulation::{Detectors, Machine};
+
+const SEEDS: Range<u64> = 0..10;
+/// Report of the detector, and one vote.
+const CLOSING_MAX: Duration = ms(1_800);
+
+const fn ms(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+fn guarded(seed: u64, size: usize, disconnect_after: Duration) -> Detectors {
+    let mut cluster = Detectors::new(seed, size);
+    cluster.guard(0..size, disconnect_after);
+    // This moves the fault through the interval of the heartbeats.
+    cluster.run_for(ms(seed * 53 % 500));
+    cluster
+}
+
+fn has_closed(cluster: &Detectors, nodes: Range<usize>, lost: Range<usize>) -> bool {
+    nodes.flat_map(|node| cluster.erlang.nodes(node)).all(|other| !lost.contains(&other))
+}
+
+/// Returns when each of these nodes has closed connections.
+fn closings(cluster: &Detectors, nodes: &Range<usize>) -> Vec<Duration> {
+    let closings = cluster.decisions.iter().filter(|(_, _, output)| matches!(output, GuardOutput::Close(_)));
+    closings.filter(|(_, node, _)| nodes.contains(node)).map(|(at, ..)| *at).collect()
+}
+
+/// Returns the last reason of each of these nodes for keeping a connection.
+fn reasons(cluster: &Detectors, nodes: Range<usize>) -> Vec<String> {
+    let last = |node| {
+        cluster.decisions.iter().rev().find_map(|(_, other, output)| match output {
+            GuardOutput::Kept(_, reason) if *other == node => Some(reason.message().to_owned()),
+            _ => None,
+        })
+    };
+    nodes.map(|node| last(node).unwrap_or_default()).collect()
+}
+
+/// Returns the result of one attempt, and how long it waited.
+fn dial(cluster: &mut Detectors, node: usize, other: usize, is_new: bool) -> (Result<(), String>, Duration) {
+    cluster.decisions.clear();
+    cluster.dial(node, other, is_new);
+    let result = |cluster: &Detectors| {
+        cluster.decisions.iter().find_map(|(_, _, output)| match output {
+            GuardOutput::Dial(_, result) => {
+                Some(result.clone().map_err(|reason| reason.message().to_owned()))
+            }
+            _ => None,
+        })
+    };
+    let waited = cluster.run_until(ms(2_100), |cluster| result(cluster).is_some());
+    (result(cluster).unwrap(), waited)
+}
+
+/// Returns a cluster of five whose first nodes were paused as virtual machines, and hold stale connections.
+fn after_paused_machines(count: usize) -> Detectors {
+    let mut cluster = guarded(1, 5, ms(0));
+    (0..count).for_each(|node| cluster.set(node, Machine::Frozen));
+    cluster.cut_off(0..count);
+    cluster.run_until(ms(5_000), |cluster| has_closed(cluster, count..5, 0..count));
+    cluster.blocked.clear();
+    (0..count).for_each(|node| cluster.set(node, Machine::Running));
+    cluster.run_until(ms(2_000), Detectors::agrees);
+    cluster
+}
+
+#[test]
+fn all_survivors_close_together_after_the_configured_time() {
+    for (size, after) in [(2, ms(0)), (3, ms(0)), (20, ms(0)), (5, ms(3_000))] {
+        for seed in SEEDS {
+            let mut cluster = guarded(seed, size, after);
+            cluster.set(0, Machine::Off);
+            let took = cluster.run_until(CLOSING_MAX + after, |cluster| has_closed(cluster, 1..size, 0..1));
+            assert!(took > after + ms(800), "{took:?}");
+            let times = closings(&cluster, &(1..size));
+            assert_eq!(times.len(), size - 1);
+            assert!(times[size - 2] <= times[0] + cluster.delay.0 + cluster.delay.1, "{times:?}");
+            assert_eq!(reasons(&cluster, 1..size).concat(), "");
+        }
+    }
+}
+
+#[test]
+fn an_outage_closes_nothing_if_it_is_shorter_than_the_option_and_half_a_second() {
+    for after in [ms(0), ms(3_000)] {
+        for seed in SEEDS {
+            let mut cluster = guarded(seed, 5, after);
+            cluster.cut_off(0..1);
+            cluster.run_for(after + ms(500));
+            cluster.blocked.clear();
+            cluster.run_for(ms(10_000));
+            assert_eq!(cluster.decisions, []);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_closes_no_later_than_the_others() {
+    for seed in SEEDS {
+        let mut cluster = guarded(seed, 5, ms(0));
+        cluster.cut_off(0..1);
+        cluster.run_until(CLOSING_MAX, |cluster| has_closed(cluster, 1..5, 0..1));
+        cluster.run_until(ms(250), |cluster| has_closed(cluster, 0..1, 1..5));
+    }
+}
+
+#[test]
+fn each_side_of_a_split_stays_connected() {
+    for seed in SEEDS {
+        let mut cluster = guarded(seed, 10, ms(0));
+        cluster.cut_off(0..4);
+        cluster.run_until(ms(6_000), |it| has_closed(it, 0..4, 4..10) && has_closed(it, 4..10, 0..4));
+        assert_eq!((cluster.erlang.nodes(0).len(), cluster.erlang.nodes(9).len()), (3, 5));
+    }
+}
+
+#[test]
+fn a_paused_process_is_never_closed() {
+    for size in [2, 3] {
+        let mut cluster = guarded(1, size, ms(0));
+        cluster.set(0, Machine::Frozen);
+        cluster.run_for(ms(60_000));
+        assert_eq!(cluster.decisions, []);
+    }
+}
+
+#[test]
+fn a_paused_process_is_not_closed_after_its_network_has_returned() {
+    let mut cluster = guarded(1, 3, ms(3_000));
+    cluster.set(0, Machine::Frozen);
+    cluster.cut_off(0..1);
+    cluster.run_for(ms(2_000));
+    cluster.blocked.clear();
+    cluster.run_for(ms(60_000));
+    assert_eq!(closings(&cluster, &(0..3)), []);
+    assert_eq!(reasons(&cluster, 1..3), ["its machine answers again, so the node may be paused"; 2]);
+}
+
+#[test]
+fn a_paused_member_delays_the_closing_until_it_continues() {
+    for seed in SEEDS {
+        let mut cluster = guarded(seed, 5, ms(0));
+        cluster.erlang.paused.insert(4);
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(20_000));
+        assert_eq!(closings(&cluster, &(0..5)), []);
+        assert_eq!(
+            reasons(&cluster, 1..4),
+            vec![format!("s{seed}@4 does not answer either, and may be paused"); 3]
+        );
+        cluster.erlang.paused.clear();
+        cluster.run_until(ms(3_000), |cluster| has_closed(cluster, 1..5, 0..1));
+    }
+}
+
+#[test]
+fn a_node_without_a_guard_prevents_the_closing() {
+    for (dead, reason) in [
+        (1, "s1@0 is connected, and is no member with `disconnect_after`"),
+        (0, "the node runs without `disconnect_after`"),
+    ] {
+        let mut cluster = Detectors::new(1, 4);
+        cluster.guard(1..4, ms(0));
+        cluster.set(dead, Machine::Off);
+        cluster.run_for(ms(60_000));
+        assert_eq!(closings(&cluster, &(0..4)), []);
+        assert_eq!(reasons(&cluster, 2..4), [reason; 2]);
+    }
+}
+
+#[test]
+fn the_longest_configured_time_applies() {
+    let mut cluster = guarded(1, 4, ms(0));
+    cluster.guard([3], ms(10_000));
+    cluster.set(0, Machine::Off);
+    cluster.run_for(ms(10_000));
+    assert_eq!(closings(&cluster, &(0..4)), []);
+    assert!(reasons(&cluster, 1..3).contains(&"s1@3 would keep other connections than this node".to_owned()));
+    cluster.run_until(ms(3_000), |cluster| has_closed(cluster, 1..4, 0..1));
+}
+
+#[test]
+fn the_closing_survives_loss_and_long_round_trips() {
+    for seed in SEEDS {
+        let mut cluster = guarded(seed, 5, ms(0));
+        (cluster.loss, cluster.delay) = (0.1, (ms(80), ms(20)));
+        cluster.set(0, Machine::Off);
+        cluster.run_until(ms(6_000), |cluster| has_closed(cluster, 1..5, 0..1));
+    }
+}
+
+#[test]
+fn a_dial_waits_until_neither_end_nor_a_peer_holds_a_stale_connection() {
+    let mut cluster = after_paused_machines(2);
+    cluster.erlang.close(0, &[2, 3]);
+    for (node, other) in [(0, 2), (2, 0)] {
+        let refusal = dial(&mut cluster, node, other, false).0.unwrap_err();
+        assert!(refusal.contains("or one of its peers has a silent connection to s1@"), "{refusal}");
+    }
+    // Now only the peer of the node has stale connections.
+    cluster.erlang.close(0, &[4]);
+    assert!(dial(&mut cluster, 2, 0, false).0.is_err());
+    cluster.erlang.close(1, &[2, 3, 4]);
+    cluster.run_for(ms(1_100));
+    let (result, waited) = dial(&mut cluster, 2, 0, false);
+    assert!(result.is_ok() && waited < ms(100), "{result:?} after {waited:?}");
+}
+
+#[test]
+fn the_wait_of_a_dial_ends_after_90_seconds_and_for_a_new_node_after_one_attempt() {
+    let mut cluster = after_paused_machines(1);
+    let began = cluster.now();
+    while dial(&mut cluster, 1, 0, false).0.is_err() {
+        assert!(cluster.now() < began + ms(95_000));
+    }
+    assert!(cluster.now() > began + ms(90_000));
+    assert_eq!(dial(&mut cluster, 2, 0, true), (Ok(()), ms(2_000)));
+}
+
+#[test]
+fn no_dial_waits_if_a_connected_node_has_no_guard() {
+    let mut cluster = Detectors::new(1, 4);
+    cluster.guard(1..4, ms(0));
+    cluster.erlang.close(1, &[2]);
+    cluster.erlang.paused.insert(3);
+    let (result, waited) = dial(&mut cluster, 1, 2, false);
+    assert!(result.is_ok() && waited < ms(500), "{result:?} after {waited:?}");
+}
+
+#[test]
+fn a_dead_machine_that_is_still_connected_delays_no_dial_of_another_node() {
+    let mut cluster = guarded(1, 4, ms(60_000));
+    cluster.set(0, Machine::Off);
+    cluster.run_for(ms(2_000));
+    let (result, waited) = dial(&mut cluster, 1, 2, false);
+    assert!(result.is_ok() && waited < ms(500), "{result:?} after {waited:?}");
+}
+
+/// The first nodes lose their network for a random time, and may be paused. Afterwards, resets arrive at random
+/// times, and all nodes dial. A report about another node must never cross between the two sides.
+#[test]
+fn no_report_of_a_returning_node_reaches_the_other_side() {
+    let mut closed = 0;
+    for seed in 0..300 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let (size, cut, is_paused) = (random.usize(3..8), random.usize(1..3), random.bool());
+        let mut cluster = guarded(seed, size, ms(random.u64(..2) * 3_000));
+        cluster.delay = (ms(random.u64(..50)), ms(random.u64(1..5)));
+        (0..cut).filter(|_| is_paused).for_each(|node| cluster.set(node, Machine::Frozen));
+        cluster.cut_off(0..cut);
+        cluster.run_for(ms(random.u64(500..8_000)));
+        cluster.blocked.clear();
+        (0..cut).filter(|_| is_paused).for_each(|node| cluster.set(node, Machine::Running));
+        // An order to close may be under way. A reset and a report together take longer.
+        cluster.run_for(2 * cluster.delay.0 + cluster.delay.1);
+        closed += usize::from(!closings(&cluster, &(0..size)).is_empty());
+        heal(&mut cluster, size, &mut random);
+        let crossing = cluster.erlang.reports.iter().find(|(from, to, _)| (*from < cut) != (*to < cut));
+        assert_eq!(crossing, None, "seed {seed}");
+    }
+    assert!(closed > 100, "{closed}");
+}
+
+fn heal(cluster: &mut Detectors, size: usize, random: &mut fastrand::Rng) {
+    let pairs = || (0..size).flat_map(|one| (0..size).map(move |other| (one, other))).filter(|(a, b)| a != b);
+    let began = cluster.now();
+    while !pairs().all(|(one, other)| cluster.erlang.is_connected(one, other)) {
+        assert!(cluster.now() < began + ms(60_000), "the cluster does not heal");
+        for (holder, other) in cluster.erlang.stale().into_iter().filter(|_| random.u8(..10) == 0) {
+            cluster.erlang.close(holder, &[other]);
+        }
+        for (one, other) in pairs() {
+            if !cluster.erlang.nodes(one).contains(&other) && random.bool() {
+                cluster.dial(one, other, false);
+            }
+        }
+        cluster.run_for(ms(random.u64(1..200)));
+    }
+}
