@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{Liveness, NodeName, Observation};
-use cluster_datagram::{Endpoint, Transport};
+use cluster_datagram::Endpoint;
 
 use crate::{
     budget::Unprobed,
@@ -15,10 +15,13 @@ use crate::{
     message::{Body, Conclusion, Description, Message, NodeId},
     options::Options,
     output::Output,
-    peers::{Peer, Peers, WITNESSES, around},
+    peers::{Connection, Peer, Peers, WITNESSES, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
 };
+
+mod connections;
+mod sending;
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,12 +32,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
 /// of many nodes takes few steps.
 const WIDENING: usize = 4;
-/// Number of times that a message to all members is sent. The digest repairs the remaining losses.
-const BROADCAST_COPIES: u8 = 3;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
-/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
-const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -239,6 +238,7 @@ impl Detector {
         if let Some(probe) = self.probes.get_mut(&id) {
             probe.handle_port(port);
         }
+        self.handle_port_of_unreachable(id, port);
     }
 
     /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
@@ -524,6 +524,7 @@ impl Detector {
         let dead =
             around(self.peers.dead(), self.dead_position).chain(self.peers.dead().first().copied()).next();
         self.dead_position = dead.unwrap_or(self.id);
+        self.test_port_of_unreachable(self.dead_position, Connection::New);
         self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
     }
 
@@ -554,45 +555,5 @@ impl Detector {
         let mut digest = self.peers.digest();
         digest.replace(self.id.0, 0, self.version);
         digest
-    }
-
-    // Sending
-
-    fn ping_once(&mut self, ids: &[NodeId]) {
-        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
-        let mut destinations = Vec::new();
-        for peer in ids.iter().filter_map(|id| self.peers.get(*id)) {
-            let addresses = peer.route.destinations(self.options.port, Search::Addresses);
-            let by_tcp = addresses.first().copied().filter(|_| uses_tcp).map(Endpoint::tcp);
-            destinations.extend(addresses.into_iter().map(Endpoint::udp).chain(by_tcp));
-        }
-        self.ping(destinations, None);
-    }
-
-    fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Endpoint>) {
-        self.send(to, Body::Ping { description: self.local.clone(), relay_to });
-    }
-
-    pub(crate) fn transports(&self) -> &'static [Transport] {
-        if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
-    }
-
-    fn broadcast(&mut self, body: Body) {
-        self.send_copy(body, BROADCAST_COPIES);
-    }
-
-    /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
-    fn send_copy(&mut self, body: Body, copies: u8) {
-        if copies > 1 {
-            self.broadcasts.push((body.clone(), copies - 1));
-        }
-        self.send(self.peers.endpoints(self.peers.alive(), self.transports()), body);
-    }
-
-    pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
-        if !to.is_empty() {
-            let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
-            self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));
-        }
     }
 }

@@ -34,10 +34,21 @@ pub(crate) struct Peer {
     pub(crate) has_left: bool,
     /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
     pub(crate) is_restored: bool,
+    pub(crate) connection: Connection,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
     version: u64,
+}
+
+/// Connection of the local node to a peer, which its connector holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Connection {
+    /// A connection may exist that is older than the last conclusion. It may be dead without a sign.
+    Old,
+    None,
+    /// The connection was opened after the peer was found dead.
+    New,
 }
 
 /// Invariant: the other fields agree with `all`.
@@ -66,6 +77,25 @@ impl Peer {
 
     pub(crate) fn is_unreachable(&self) -> bool {
         self.liveness == Some(Liveness::Unreachable)
+    }
+
+    /// Whether the peer has answered since the start of the local daemon.
+    pub(crate) fn is_described(&self) -> bool {
+        self.revision != Revision::default()
+    }
+
+    /// Whether the peer has a guard, or only other daemons know that.
+    pub(crate) fn may_be_guarded(&self) -> bool {
+        self.is_guarded || (self.is_unreachable() && !self.is_described())
+    }
+
+    pub(crate) fn set_connected(&mut self, is_connected: bool) {
+        let is_new = self.is_dead() && self.connection != Connection::Old;
+        self.connection = match (is_connected, is_new) {
+            (false, _) => Connection::None,
+            (true, false) => Connection::Old,
+            (true, true) => Connection::New,
+        };
     }
 
     /// Takes over the description of a living node. Returns what the membership needs.
@@ -211,6 +241,7 @@ impl Peers {
             incarnation: None,
             has_left: false,
             is_restored: false,
+            connection: Connection::Old,
             liveness: None,
             version: 0,
         })
@@ -231,6 +262,7 @@ impl Peers {
         }
         self.digest.replace(id.0, peer.version, version);
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
+        peer.set_connected(peer.connection != Connection::None);
         // The node may run on without its daemon.
         peer.is_guarded &= liveness != Liveness::Stopped;
         for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {

@@ -255,7 +255,11 @@ handle_info({nodedown, Node, _}, #state{local = Node, members = Members} = State
     {noreply, lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{}))};
 handle_info({nodedown, Node, Info}, State) ->
     send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info), State)}, State),
-    is_map_key(atom_to_binary(Node, utf8), State#state.members) andalso cluster_host_visitors:log(Node, State#state.members),
+    %% A visitor also reports a node that is really dead.
+    case maps:find(atom_to_binary(Node, utf8), State#state.members) of
+        {ok, #{state := Seen}} when Seen =/= down -> cluster_host_visitors:log(Node, State#state.members);
+        _ -> ok
+    end,
     {noreply, set_suspect(atom_to_binary(Node, utf8), true, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};

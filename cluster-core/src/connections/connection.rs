@@ -90,6 +90,8 @@ pub(crate) struct ConnectionChange {
     pub(crate) reason: Option<Reason>,
     /// Whether an attempt failed for the first time or for a new reason. Repeated failures cause no event.
     pub(crate) has_failed: bool,
+    /// Whether a connection that [persists](ConnectorSpec::connections_persist) was opened.
+    pub(crate) has_handshake: bool,
 }
 
 /// Surroundings of one transition: the connector's settings and state, time, randomness, and the output.
@@ -290,7 +292,8 @@ impl Connection {
                 let due = self.fail(&reason, context);
                 let has_failed = self.failures == 1 || self.reason.as_ref() != Some(&reason);
                 self.set_down(&reason, due, context.now);
-                context.change = Some(ConnectionChange { reason: Some(reason), has_failed });
+                context.change =
+                    Some(ConnectionChange { reason: Some(reason), has_failed, has_handshake: false });
             }
             (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
                 Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
@@ -325,8 +328,9 @@ impl Connection {
         if !self.is_damped {
             self.reason = None;
         }
+        let has_handshake = context.spec.connections_persist && !self.is_up();
         (self.state, self.down_since, self.lost_at) = (State::Up, None, None);
-        context.change = Some(ConnectionChange::default());
+        context.change = Some(ConnectionChange { has_handshake, ..ConnectionChange::default() });
     }
 
     /// Handles a report that the connection has ended. An attempt in flight ignores it, and has its own
@@ -345,7 +349,8 @@ impl Connection {
         self.set_down(reason, due, now);
         self.lost_at = (!is_local).then_some(now.instant);
         self.is_damped = has_flapped && !context.spec.connections_persist;
-        context.change = Some(ConnectionChange { reason: Some(reason.clone()), has_failed: false });
+        context.change =
+            Some(ConnectionChange { reason: Some(reason.clone()), ..ConnectionChange::default() });
     }
 
     /// Handles the end of the connector.
@@ -364,7 +369,7 @@ impl Connection {
             self.state =
                 State::Unknown { until: later(context.now.instant, UNKNOWN_MAX), is_restored: false };
             let reason = Some(reason.clone().with_code(ReasonCode::ConnectionLost));
-            context.change = Some(ConnectionChange { reason, has_failed: false });
+            context.change = Some(ConnectionChange { reason, ..ConnectionChange::default() });
         }
     }
 

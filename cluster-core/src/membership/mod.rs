@@ -430,7 +430,12 @@ impl Membership {
         changes: BTreeMap<NodeName, ConnectionChange>,
         now: Now,
     ) {
-        for (node, ConnectionChange { reason, has_failed }) in changes {
+        for (node, ConnectionChange { reason, has_failed, has_handshake }) in changes {
+            self.records
+                .get_mut(&node)
+                .filter(|_| has_handshake)
+                .into_iter()
+                .for_each(Record::handle_handshake);
             let mut topologies =
                 self.topologies.iter().filter(|(_, topology)| topology.spec().connector == Some(id));
             let topology = topologies.find(|(_, topology)| topology.get(&node).is_some());

@@ -145,6 +145,12 @@ impl Record {
         }
     }
 
+    /// Handles a new connection. A start that has left and ended opens none, so a later one runs without a daemon.
+    pub(super) fn handle_handshake(&mut self) {
+        let has_ended = matches!(self.last, LastResult::Dead { .. }) && self.heartbeat.is_none();
+        self.description.take_if(|description| has_ended && description.has_left());
+    }
+
     fn handle_unanswered(&mut self) {
         self.last = match self.last {
             LastResult::None => LastResult::Unanswered,

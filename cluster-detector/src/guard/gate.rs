@@ -41,6 +41,7 @@ struct Dial {
 
 impl Gate {
     pub(super) fn request(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+        let is_new = is_new && !self.refused_since.contains_key(name);
         self.dials.insert(name.clone(), Dial { is_new, deadline, obstacle: None });
     }
 
@@ -61,14 +62,15 @@ impl Gate {
         self.dials.keys().map(NodeId::of).filter(|id| peers.get(*id).is_some_and(Peer::is_alive))
     }
 
-    /// Ends the dials that can be decided.
+    /// Ends the dials that can be decided. Returns the nodes that are refused.
     pub(super) fn decide(
         &mut self,
         peers: &Peers,
         poll: Option<&Poll>,
         now: Instant,
         outputs: &mut VecDeque<GuardOutput>,
-    ) {
+    ) -> Vec<NodeName> {
+        let mut refused = Vec::new();
         let poll = poll.filter(|poll| now <= poll.deadline);
         self.dials.retain(|name, dial| {
             let Some(result) = dial.result(name, peers, poll, now) else { return true };
@@ -76,10 +78,13 @@ impl Gate {
             let result = result.or_else(|reason| if now >= since + WAIT_MAX { Ok(()) } else { Err(reason) });
             if result.is_ok() {
                 self.refused_since.remove(name);
+            } else {
+                refused.push(name.clone());
             }
             outputs.push_back(GuardOutput::Dial(name.clone(), result));
             false
         });
+        refused
     }
 }
 
@@ -94,7 +99,7 @@ impl Dial {
     ) -> Option<Result<(), Reason>> {
         let peer = peers.get(NodeId::of(name));
         let is_awaited = peer.is_some_and(|peer| peer.liveness().is_none());
-        match peer.filter(|peer| peer.is_guarded) {
+        match peer.filter(|peer| peer.may_be_guarded()) {
             // An attempt that is under way when the network returns would bypass the gate.
             Some(peer) if peer.is_unreachable() => {
                 return Some(Err(refusal("its machine does not answer the failure detector")));

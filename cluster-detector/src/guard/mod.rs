@@ -30,6 +30,7 @@ use self::{gate::Gate, poll::Poll, vote::Vote};
 use crate::{
     detector::{Detector, HEARTBEAT_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
+    peers::Connection,
 };
 
 /// Copies of each message. They are sent together, because a late copy would describe an earlier state.
@@ -97,7 +98,7 @@ impl Guard {
     }
 
     /// Requests the permission to connect a node. [`GuardOutput::Dial`] follows until `deadline`. If the node
-    /// `is_new`, no connection to it was lost, and so the deadline gives the permission.
+    /// `is_new`, no connection to it was lost. Then the deadline gives the permission, unless an attempt was refused.
     pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
         self.gate.request(name, is_new, deadline);
     }
@@ -162,7 +163,9 @@ impl Guard {
     /// Follows the detector and the time.
     pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
         self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
-        self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs);
+        for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
+            detector.test_port_of_unreachable(NodeId::of(&name), Connection::None);
+        }
         self.count_votes(detector, now);
         self.end_poll(detector, now);
         self.start_poll(detector, now);
@@ -197,7 +200,7 @@ impl Guard {
     /// Closes the connections on all nodes, if the poll of this daemon is unanimous.
     fn count_votes(&mut self, detector: &mut Detector, now: Instant) {
         let poll = self.poll.as_ref().filter(|poll| poll.is_vote && now <= poll.deadline);
-        if let Some(ballot) = poll.and_then(|poll| self.vote.count(poll, now)) {
+        if let Some(ballot) = poll.and_then(|poll| self.vote.count(&detector.peers, poll, now)) {
             let voters: Vec<_> = ballot.voters.iter().map(NodeId::of).collect();
             broadcast(detector, &voters, GuardMessage::Close { group: ballot.group });
             self.outputs.extend(self.vote.close(ballot.group));
@@ -237,6 +240,8 @@ impl Guard {
     fn vote_at(&self, detector: &Detector) -> Option<Instant> {
         let due = self.vote.due()?;
         let turn = detector.peers.guarded().take_while(|id| *id < detector.id).count();
+        let is_last = self.vote.unknown(&detector.peers).next().is_some();
+        let turn = turn + if is_last { detector.peers.guarded().count() + 1 } else { 0 };
         Some(due + step_time(detector) * u32::try_from(turn).unwrap_or(u32::MAX))
     }
 }

@@ -110,10 +110,13 @@ impl Vote {
                 node.connection = Connection::Absent;
             }
         }
-        let is_closing =
-            |name: &NodeName| self.is_overdue(name, now) && objection(detector, name, test).is_none();
+        // The leader may know a node that this daemon does not. This daemon would not let its dials wait.
+        let has_veto = self.stranger(&detector.peers, test, now).is_some();
+        let is_closing = |name: &NodeName| {
+            !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
+        };
         let (closing, voters): (Vec<_>, Vec<_>) = test.connected.iter().cloned().partition(is_closing);
-        let group = Group::of(voters.iter().map(NodeId::of).chain([detector.id]));
+        let group = Group::of(voters.iter().filter(|_| !has_veto).map(NodeId::of).chain([detector.id]));
         let ballot = Ballot { closing, voters, group };
         if ballot.closing.is_empty() {
             self.cast.take_if(|earlier| earlier.group == group);
@@ -123,12 +126,19 @@ impl Vote {
         ballot
     }
 
+    /// Returns the nodes that died before the local daemon started. Only an older daemon knows whether they had a
+    /// guard, and so must lead the vote.
+    pub(super) fn unknown<'a>(&self, peers: &'a Peers) -> impl Iterator<Item = &'a NodeName> {
+        let open = self.unreachable.iter().filter(|(_, node)| node.is_open());
+        open.filter_map(|(id, _)| peers.get(*id)).filter(|peer| !peer.is_described()).map(|peer| &peer.name)
+    }
+
     /// Returns the ballot of the local node, if all its voters agree.
-    pub(super) fn count<'a>(&self, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
+    pub(super) fn count<'a>(&self, peers: &Peers, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
         let (_, ballot) = poll.local.as_ref()?;
         let agrees = |voter| poll.answer(voter).is_some_and(|summary| summary.group == ballot.group);
-        let is_current =
-            !ballot.closing.is_empty() && ballot.closing.iter().all(|it| self.is_overdue(it, now));
+        let is_current = !ballot.closing.is_empty()
+            && ballot.closing.iter().all(|it| self.is_overdue(it, now) && peers.is_guarded(it));
         (is_current && ballot.voters.iter().all(agrees)).then_some(ballot)
     }
 
@@ -153,11 +163,19 @@ impl Vote {
         };
         let dissent = ballot.voters.iter().find_map(|voter| match poll.answer(voter) {
             Some(summary) if summary.group == ballot.group => None,
-            Some(_) => Some(format!("{voter} would keep other connections than this node")),
+            Some(_) => {
+                Some(format!("{voter} would keep other connections than this node; its log has the cause"))
+            }
             None => Some(format!("{voter} does not answer the vote")),
         });
         let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
-        self.keep(now, |node| objection(detector, &node.name, test).or_else(|| cause.clone()))
+        let unknown =
+            || Some("no connected daemon is old enough to know that it has `disconnect_after`".into());
+        self.keep(now, |node| {
+            let is_known = detector.peers.is_guarded(&node.name);
+            let cause = objection(detector, &node.name, test).or_else(|| cause.clone());
+            cause.or_else(|| if is_known { None } else { unknown() })
+        })
     }
 
     /// Handles a vote of another daemon. Only that `leader` receives the answers.
@@ -191,7 +209,7 @@ impl Vote {
         Some(match connection {
             Connection::Open | Connection::Voted(_) => {
                 let seconds = due.saturating_duration_since(now).as_secs_f64().ceil();
-                format!("its connection is closed in {seconds}s, if all connected nodes agree")
+                format!("a connection to it is closed in {seconds}s, if all connected nodes agree")
             }
             Connection::Kept(reason) => {
                 let help = reason.help().map(|help| format!("; {help}")).unwrap_or_default();
@@ -205,12 +223,17 @@ impl Vote {
     /// Returns a connected node that cannot vote, as far as the local test shows.
     fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
-        if let Some(name) = voters.clone().find(|name| !peers.is_guarded(name)) {
+        if let Some(name) = self.stranger(peers, test, now) {
             let reason = format!("{name} is connected, and is no member with `disconnect_after`");
             return Some(Reason::new(reason).with_help(UNGUARDED_HELP));
         }
         let silent = voters.find(|name| test.silent.contains(name))?;
         Some(Reason::new(format!("{silent} does not answer either, and may be paused")))
+    }
+
+    /// Returns a connected node that is not known to have a guard.
+    fn stranger<'a>(&self, peers: &Peers, test: &'a ConnectionTest, now: Instant) -> Option<&'a NodeName> {
+        test.connected.iter().find(|name| !self.is_overdue(name, now) && !peers.is_guarded(name))
     }
 
     /// Records why overdue connections stay open. Returns the reasons that are new.
@@ -251,7 +274,7 @@ fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Opt
         Some(Reason::new("the node answers over this connection").with_help(help))
     } else if detector.has_reached_machine(NodeId::of(name)) {
         Some("its machine answers again, so the node may be paused".into())
-    } else if !detector.peers.is_guarded(name) {
+    } else if !detector.peers.get(NodeId::of(name)).is_some_and(Peer::may_be_guarded) {
         // Such a node would connect again without waiting.
         Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
     } else {

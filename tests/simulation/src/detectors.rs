@@ -237,6 +237,20 @@ impl Detectors {
         self.run_for(Duration::from_secs(1));
     }
 
+    /// Removes a member from the list of one daemon.
+    pub fn remove(&mut self, node: usize, member: usize) {
+        let name = self.nodes[member].name.clone();
+        self.nodes[node].detector.remove_member(&name, self.origin + self.now);
+        self.follow(node);
+    }
+
+    /// Lets the connector of a node report whether it has a connection.
+    pub fn set_connected(&mut self, node: usize, other: usize, is_connected: bool) {
+        let name = self.nodes[other].name.clone();
+        self.nodes[node].detector.set_connected(&name, is_connected);
+        self.follow(node);
+    }
+
     /// Lets a node with a guard attempt to connect another one, with a wait of at most 2 s.
     pub fn dial(&mut self, node: usize, other: usize, is_new: bool) {
         let (name, deadline) =

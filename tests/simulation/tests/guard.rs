@@ -183,7 +183,10 @@ fn the_longest_configured_time_applies() {
     cluster.set(0, Machine::Off);
     cluster.run_for(ms(10_000));
     assert_eq!(closings(&cluster, &(0..4)), []);
-    assert!(reasons(&cluster, 1..3).contains(&"s1@3 would keep other connections than this node".to_owned()));
+    assert!(
+        reasons(&cluster, 1..3)
+            .contains(&"s1@3 would keep other connections than this node; its log has the cause".to_owned())
+    );
     cluster.run_until(ms(3_000), |cluster| has_closed(cluster, 1..4, 0..1));
 }
 
@@ -284,4 +287,51 @@ fn heal(cluster: &mut Detectors, size: usize, random: &mut fastrand::Rng) {
         }
         cluster.run_for(ms(random.u64(1..200)));
     }
+}
+
+/// Such a node is a pod that is not ready. It knows all nodes, and so can lead a vote.
+#[test]
+fn a_node_with_a_guard_that_is_no_member_prevents_the_closing() {
+    for unlisted in 1..4 {
+        let mut cluster = guarded(1, 4, ms(0));
+        (0..4).filter(|node| *node != unlisted).for_each(|node| cluster.remove(node, unlisted));
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(30_000));
+        assert_eq!(closings(&cluster, &(0..4)), []);
+    }
+}
+
+#[test]
+fn a_daemon_that_starts_after_a_death_takes_part_in_the_vote() {
+    for restarted in 1..4 {
+        let mut cluster = guarded(1, 4, ms(3_000));
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(2_000));
+        cluster.restore(restarted);
+        cluster.guard([restarted], ms(3_000));
+        cluster.run_until(ms(5_000), |cluster| has_closed(cluster, 1..4, 0..1));
+        assert!(
+            dial(&mut cluster, restarted, 0, true).0.is_err(),
+            "it knows that the machine is unreachable"
+        );
+    }
+}
+
+#[test]
+fn a_machine_that_returns_without_its_daemon_is_dialled() {
+    let mut cluster = guarded(1, 3, ms(0));
+    cluster.set(0, Machine::Off);
+    cluster.run_until(CLOSING_MAX, |cluster| has_closed(cluster, 1..3, 0..1));
+    cluster.set(0, Machine::Killed);
+    // A connection from before the outage would keep a `stopped` node up.
+    for (is_connected, is_dialled) in [(true, false), (false, true)] {
+        cluster.set_connected(1, 0, is_connected);
+        assert!(dial(&mut cluster, 1, 0, false).0.is_err());
+        cluster.run_for(ms(100));
+        assert_eq!(dial(&mut cluster, 1, 0, false).0.is_ok(), is_dialled);
+    }
+    // The node connects by itself.
+    [false, true].into_iter().for_each(|is_connected| cluster.set_connected(2, 0, is_connected));
+    cluster.run_for(ms(100));
+    assert_eq!(dial(&mut cluster, 2, 0, false).0, Ok(()));
 }

@@ -639,6 +639,19 @@ fn only_the_daemon_of_a_node_is_killed() {
     }
 }
 
+/// The simulation of the detector shows that an unreachable node becomes `stopped`.
+#[test]
+fn a_node_returns_without_a_daemon() {
+    let mut cluster = Scenario::with_detector(Beam, false, "a/1");
+    cluster.answer_probes("a/1$");
+    cluster.conclude("a/1", Stopped);
+    cluster.check("a:down");
+    cluster.crash("a");
+    cluster.accept("a");
+    cluster.wait(10);
+    cluster.check("a");
+}
+
 #[test]
 fn an_application_fails_its_check_or_drains() {
     for connect in [NONE, Tcp] {

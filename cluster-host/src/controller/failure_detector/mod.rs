@@ -14,7 +14,8 @@ use std::{
 };
 
 use cluster_core::{
-    Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot, membership::Effect,
+    ConnectionState, Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot,
+    membership::Effect,
 };
 use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, PortState};
 use tokio::{task::JoinSet, time::sleep_until};
@@ -152,6 +153,11 @@ impl FailureDetector {
             }
             self.hosts.set(member, membership.heartbeat_source(name));
             self.locate(name);
+            // Without a connector, the conclusion about a member never has to change.
+            let states = || member.topologies.iter().map(|it| it.connection);
+            let is_connected = states().all(|it| it == ConnectionState::None)
+                || states().any(|it| matches!(it, ConnectionState::Up | ConnectionState::Unknown));
+            self.detector.iter_mut().for_each(|detector| detector.set_connected(name, is_connected));
         } else {
             self.hosts.remove(name);
             self.restored.remove(name);

@@ -1,0 +1,55 @@
+//! Chooses the addresses and the transports of the messages of the detector.
+
+use cluster_datagram::{Endpoint, Transport};
+
+use super::Detector;
+use crate::{
+    message::{Body, Message, NodeId},
+    output::Output,
+    route::Search,
+};
+
+/// Number of times that a message to all members is sent. The digest repairs the remaining losses.
+const BROADCAST_COPIES: u8 = 3;
+/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
+const SILENT_PINGS_PER_TCP_PING: u8 = 8;
+
+impl Detector {
+    pub(super) fn ping_once(&mut self, ids: &[NodeId]) {
+        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
+        let mut destinations = Vec::new();
+        for peer in ids.iter().filter_map(|id| self.peers.get(*id)) {
+            let addresses = peer.route.destinations(self.options.port, Search::Addresses);
+            let by_tcp = addresses.first().copied().filter(|_| uses_tcp).map(Endpoint::tcp);
+            destinations.extend(addresses.into_iter().map(Endpoint::udp).chain(by_tcp));
+        }
+        self.ping(destinations, None);
+    }
+
+    pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Endpoint>) {
+        self.send(to, Body::Ping { description: self.local.clone(), relay_to });
+    }
+
+    pub(crate) fn transports(&self) -> &'static [Transport] {
+        if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
+    }
+
+    pub(super) fn broadcast(&mut self, body: Body) {
+        self.send_copy(body, BROADCAST_COPIES);
+    }
+
+    /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
+    pub(super) fn send_copy(&mut self, body: Body, copies: u8) {
+        if copies > 1 {
+            self.broadcasts.push((body.clone(), copies - 1));
+        }
+        self.send(self.peers.endpoints(self.peers.alive(), self.transports()), body);
+    }
+
+    pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
+        if !to.is_empty() {
+            let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
+            self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));
+        }
+    }
+}
