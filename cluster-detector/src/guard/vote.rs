@@ -111,7 +111,7 @@ impl Vote {
             }
         }
         // The leader may know a node that this daemon does not. This daemon would not let its dials wait.
-        let has_veto = self.stranger(&detector.peers, test, now).is_some();
+        let has_veto = self.outsider(&detector.peers, test, now).is_some();
         let is_closing = |name: &NodeName| {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
         };
@@ -223,7 +223,7 @@ impl Vote {
     /// Returns a connected node that cannot vote, as far as the local test shows.
     fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
-        if let Some(name) = self.stranger(peers, test, now) {
+        if let Some(name) = self.outsider(peers, test, now) {
             let reason = format!("{name} is connected, and is no member with `disconnect_after`");
             return Some(Reason::new(reason).with_help(UNGUARDED_HELP));
         }
@@ -232,7 +232,7 @@ impl Vote {
     }
 
     /// Returns a connected node that is not known to have a guard.
-    fn stranger<'a>(&self, peers: &Peers, test: &'a ConnectionTest, now: Instant) -> Option<&'a NodeName> {
+    fn outsider<'a>(&self, peers: &Peers, test: &'a ConnectionTest, now: Instant) -> Option<&'a NodeName> {
         test.connected.iter().find(|name| !self.is_overdue(name, now) && !peers.is_guarded(name))
     }
 
