@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, Reason};
+use cluster_core::{Liveness, NodeName, Reason};
 use cluster_datagram::Endpoint;
 
 pub use self::poll::ConnectionTest;
@@ -101,6 +101,18 @@ impl Guard {
     /// `is_new`, no connection to it was lost. Then the deadline gives the permission, unless an attempt was refused.
     pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
         self.gate.request(name, is_new, deadline);
+    }
+
+    /// Handles a conclusion of the detector. If another machine has taken the address of a member, its daemon is
+    /// `stopped`, and an idle connection would keep it up. A ping ends that connection.
+    pub fn handle_conclusion(&mut self, detector: &Detector, conclusion: Liveness) {
+        if conclusion == Liveness::Stopped {
+            self.waiting.entry(detector.id).or_insert(Request {
+                from: None,
+                poll: self.polls,
+                is_vote: false,
+            });
+        }
     }
 
     /// Ends the wait for a node, because it is connected, or is no longer a member.

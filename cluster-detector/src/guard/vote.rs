@@ -202,9 +202,13 @@ impl Vote {
 
     pub(super) fn explain(&self, peers: &Peers, id: NodeId, now: Instant) -> Option<String> {
         let Some(Unreachable { due, connection, .. }) = self.unreachable.get(&id) else {
-            let is_frozen = |peer: &Peer| peer.is_frozen || peer.liveness() == Some(Liveness::Frozen);
-            let text = "its connection is not closed early, because its machine answers";
-            return peers.get(id).is_some_and(is_frozen).then(|| text.to_owned());
+            let peer = peers.get(id)?;
+            let cause = match peer.liveness()? {
+                liveness if peer.is_frozen || liveness == Liveness::Frozen => "its machine answers",
+                Liveness::Unanswered => "it has not answered since this daemon started",
+                _ => return None,
+            };
+            return Some(format!("its connection is not closed early, because {cause}"));
         };
         Some(match connection {
             Connection::Open | Connection::Voted(_) => {

@@ -352,10 +352,7 @@ impl Detectors {
         let number = |name: &NodeName| name.host().parse().unwrap_or_default();
         for output in Vec::from_iter(std::iter::from_fn(|| guard.poll_output())) {
             match &output {
-                GuardOutput::Test(limit) => {
-                    self.start_test(node, *limit);
-                    continue;
-                }
+                GuardOutput::Test(limit) => self.start_test(node, *limit),
                 GuardOutput::Close(names) => {
                     self.erlang.close(node, &Vec::from_iter(names.iter().map(number)));
                 }
@@ -423,6 +420,8 @@ impl Detectors {
                     }
                 }
                 Output::Observed(name, observation) if self.is_formed => {
+                    let Simulated { detector, guard, .. } = &mut self.nodes[node];
+                    guard.iter_mut().for_each(|it| it.handle_conclusion(detector, observation.liveness()));
                     let subject = name.host().parse().unwrap_or_default();
                     self.findings.push(Finding {
                         at: self.now,

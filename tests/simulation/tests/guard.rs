@@ -335,3 +335,13 @@ fn a_machine_that_returns_without_its_daemon_is_dialled() {
     cluster.run_for(ms(100));
     assert_eq!(dial(&mut cluster, 2, 0, false).0, Ok(()));
 }
+
+/// The kernel at the address may be that of another machine, which resets the connection.
+#[test]
+fn connections_are_tested_when_a_daemon_has_ended() {
+    let mut cluster = guarded(1, 2, ms(0));
+    cluster.decisions.clear();
+    cluster.set(0, Machine::Killed);
+    cluster.run_for(ms(5_000));
+    assert!(matches!(cluster.decisions[..], [(_, 1, GuardOutput::Test(_))]), "{:?}", cluster.decisions);
+}

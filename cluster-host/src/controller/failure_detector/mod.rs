@@ -263,7 +263,12 @@ impl FailureDetector {
                     self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
                 }
                 Output::Connect(..) => {}
-                Output::Observed(name, observation) => self.observations.push((name, observation)),
+                Output::Observed(name, observation) => {
+                    if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
+                        runtime.guard.handle_conclusion(detector, observation.liveness());
+                    }
+                    self.observations.push((name, observation));
+                }
             }
         }
         self.network.flush();
