@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, Reason};
+use cluster_core::{Liveness, NodeName, Reason};
 
 use super::{
     GuardOutput,
@@ -45,8 +45,11 @@ impl Gate {
         self.dials.insert(name.clone(), Dial { is_new, deadline, obstacle: None });
     }
 
-    pub(super) fn end_wait(&mut self, name: &NodeName) {
+    /// Ends a waiting dial too. Its later refusal would start the time of the next outage.
+    pub(super) fn end_wait(&mut self, name: &NodeName) -> Option<GuardOutput> {
         self.refused_since.remove(name);
+        self.dials.remove(name)?;
+        Some(GuardOutput::Dial(name.clone(), Err("the attempt is no longer needed".into())))
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -100,11 +103,14 @@ impl Dial {
         let peer = peers.get(NodeId::of(name));
         let is_awaited = peer.is_some_and(|peer| peer.liveness().is_none());
         match peer.filter(|peer| peer.may_be_guarded()) {
-            // An attempt that is under way when the network returns would bypass the gate.
+            // An attempt that is under way when the network or the node returns would bypass the gate.
             Some(peer) if peer.is_unreachable() => {
                 return Some(Err(refusal("its machine does not answer the failure detector")));
             }
-            Some(peer) if peer.is_alive() && !peer.is_frozen => {}
+            Some(peer) if peer.is_frozen || peer.liveness() == Some(Liveness::Frozen) => {
+                return Some(Err(refusal("it is frozen")));
+            }
+            Some(peer) if peer.is_alive() => {}
             _ if is_awaited => {}
             _ => return Some(Ok(())),
         }

@@ -117,7 +117,7 @@ impl Guard {
 
     /// Ends the wait for a node, because it is connected, or is no longer a member.
     pub fn end_wait(&mut self, name: &NodeName) {
-        self.gate.end_wait(name);
+        self.outputs.extend(self.gate.end_wait(name));
     }
 
     /// Returns what happens to the connection of a member that does not answer, as a sentence.

@@ -248,6 +248,7 @@ impl Detectors {
     pub fn set_connected(&mut self, node: usize, other: usize, is_connected: bool) {
         let name = self.nodes[other].name.clone();
         self.nodes[node].detector.set_connected(&name, is_connected);
+        self.nodes[node].guard.iter_mut().filter(|_| is_connected).for_each(|guard| guard.end_wait(&name));
         self.follow(node);
     }
 

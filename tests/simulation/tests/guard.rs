@@ -345,3 +345,21 @@ fn connections_are_tested_when_a_daemon_has_ended() {
     cluster.run_for(ms(5_000));
     assert!(matches!(cluster.decisions[..], [(_, 1, GuardOutput::Test(_))]), "{:?}", cluster.decisions);
 }
+
+/// The other node connects while an attempt waits.
+#[test]
+fn the_wait_of_one_outage_does_not_count_for_the_next_one() {
+    let mut cluster = after_paused_machines(1);
+    cluster.dial(1, 0, false);
+    cluster.set_connected(1, 0, true);
+    cluster.run_for(ms(100_000));
+    assert!(dial(&mut cluster, 1, 0, false).0.is_err());
+}
+
+#[test]
+fn a_frozen_node_is_not_dialled() {
+    let mut cluster = guarded(1, 3, ms(0));
+    cluster.set(0, Machine::Frozen);
+    cluster.run_for(ms(7_000));
+    assert!(dial(&mut cluster, 1, 0, false).0.unwrap_err().ends_with("it is frozen"));
+}
