@@ -3,8 +3,10 @@
 -module(cluster_host_guard).
 -export([enable/0, test/1, close/1, complete_mesh/1]).
 
-%% Time limit of each step before the closing. All nodes must close at about the same time.
+%% Time limit of each step before the closing.
 -define(STEP_MS_MAX, 50).
+%% Time between the end of reading and the closing. A busy node may receive the order this much later than others.
+-define(UNREAD_MS, 250).
 %% Time limit for the list of the peers of a new node.
 -define(PEERS_MS_MAX, 5000).
 
@@ -32,12 +34,15 @@ test(Timeout) ->
         _ -> #{nodes => nodes(), silent => lists:usort(Silent)}
     end.
 
-%% Closes connections immediately. It avoids `net_kernel`, which hung in tests with OTP 29.0.1.
+%% Closes connections. If a node returns now, it reports the first closing to the nodes that still listen to it. So
+%% all nodes stop reading first, which no node notices. This avoids `net_kernel`, which hung in tests with OTP 29.0.1.
 -spec close([node()]) -> ok.
 close(Nodes) ->
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
     %% With lingering, the kernel would deliver the reports of these losses after the outage.
-    each([fun() -> [inet:setopts(Socket, [{linger, {true, 0}}]) || Socket <- sockets(It)] end || It <- Controllers], ?STEP_MS_MAX),
+    Options = [{active, false}, {linger, {true, 0}}],
+    each([fun() -> [inet:setopts(Socket, Options) || Socket <- sockets(It)] end || It <- Controllers], ?STEP_MS_MAX),
+    timer:sleep(?UNREAD_MS),
     %% A node that closes all connections in this way reports no loss. OTP 25.1 has added the function.
     nodes() -- Nodes =:= [] andalso each([fun() -> apply(global, disconnect, []) end], ?STEP_MS_MAX),
     lists:foreach(fun(Controller) -> exit(Controller, kill) end, Controllers).

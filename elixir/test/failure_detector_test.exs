@@ -53,6 +53,21 @@ defmodule FailureDetectorTest do
     refute File.read!(a.log) =~ "failed to connect"
   end
 
+  test "a connection is not read any more when it is about to be closed" do
+    [a, lost] = for name <- ~w(a lost), do: start(name)
+    assert call(a, :net_kernel, :connect_node, [lost.name])
+
+    code = """
+    closing = spawn(:cluster_host_guard, :close, [[other]])
+    is_waiting = fn _ -> Process.info(closing, :current_function) in [nil, {:current_function, {:timer, :sleep, 1}}] end
+    Enum.find(Stream.cycle([1]), is_waiting)
+    :rpc.call(other, :erlang, :node, [])
+    """
+
+    :ok = call(a, :application, :set_env, [:kernel, :dist_auto_connect, :once])
+    assert {{:badrpc, :nodedown}, _} = call(a, Code, :eval_string, [code, [other: lost.name]])
+  end
+
   test "without disconnect_after, dist_auto_connect is not changed" do
     [a] = start_all(~w(a), true)
     assert call(a, :application, :get_env, [:kernel, :dist_auto_connect]) == :undefined

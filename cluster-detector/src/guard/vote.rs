@@ -4,7 +4,8 @@
 //! of a group have that same group, no connection leaves it after the closing. So no report can enter it. A node
 //! that is frozen, or has no guard, sends no answer, and so prevents the closing.
 //!
-//! The order to close takes one trip through the network. A reset that returns as a report needs two.
+//! The order to close takes one trip through the network. A reset that returns as a report needs two. For
+//! busy nodes, the package for Erlang adds a margin.
 
 use std::{
     collections::BTreeMap,
