@@ -29,14 +29,14 @@ main([Application]) ->
     end.
 
 install(Priv, #{sha256 := Checksums} = Downloads) ->
-    Platforms = lists:join(", ", lists:sort(maps:keys(Checksums))),
+    Platforms = lists:join(", ", lists:sort([Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name)])),
     Chosen = variable(["CLUSTER_HOST_PLATFORM"], unset),
     Platform = variable(["CLUSTER_HOST_PLATFORM"], platform()),
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
         Path when Path =/= unset ->
             replace(Priv, [{"cluster-host", read("CLUSTER_HOST_PROGRAM", Path)}]);
         unset when is_map_key(Platform, Checksums) ->
-            install_archive(Priv, Platform, Downloads);
+            install_archive(Priv, Platform ++ linking(Platform), Downloads);
         unset when Chosen =:= "none" ->
             replace(Priv, []);
         unset when Chosen =:= unset ->
@@ -47,7 +47,15 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
             fail("CLUSTER_HOST_PLATFORM: there is no program for \"~ts\"; use ~ts or none", [Platform, Platforms])
     end.
 
-%% The programs for Linux are static, so the C library is no part of the platform.
+%% Returns the suffix of the archive. Only a dynamic program can load plugin files. Those for macOS are always dynamic.
+linking(Platform) ->
+    case variable(["CLUSTER_HOST_LINKING"], "static") of
+        "static" -> "";
+        "dynamic" -> lists:append(["-dynamic" || lists:suffix("-linux", Platform)]);
+        Other -> fail("CLUSTER_HOST_LINKING: \"~ts\" is not valid; use static or dynamic", [Other])
+    end.
+
+%% The programs for Linux are static by default, so the C library is no part of the platform.
 platform() ->
     Processor =
         case {hd(string:split(erlang:system_info(system_architecture), "-")), os:type()} of

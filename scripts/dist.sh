@@ -52,7 +52,7 @@ compile() {
 }
 
 stage=dist/stage bundle=dist/bundle
-rm -rf "$stage" "$bundle" dist/debian
+rm -rf "$stage" "$bundle" dist/debian dist/dynamic
 mkdir -p "$stage"/{bin,plugins,completions,man,systemd,include,sbom,contrib} "$bundle/sbom"
 
 # This plugin has its own workspace. It is built in the meantime, because link-time optimisation uses only one
@@ -65,6 +65,10 @@ fi
 # Both commands enable the same features, so each dependency is compiled once. The plugins come first: as
 # dependencies of the bundle, they would get no list of crates.
 compile build --package cluster-host --package man-pages --package 'strategy-*'
+if [[ $system == linux ]]; then
+    compile rustc --package cluster-host-bundle --bin cluster-host-bundle
+    cp "$built/cluster-host-bundle" "$built/cluster-host-bundle.dynamic"
+fi
 # shellcheck disable=SC2086
 compile rustc --package cluster-host-bundle --bin cluster-host-bundle -- $static
 if [[ $plugins == *ec2* ]]; then
@@ -95,7 +99,6 @@ for plugin in $plugins; do
     crates+=("strategy-$plugin")
 done
 chmod 644 "$stage"/plugins/*
-git ls-files -z --others --exclude-standard '*.cdx.json' | xargs -0 rm
 
 $emulator "$built/cluster-host" completions bash >"$stage/completions/cluster-host.bash"
 $emulator "$built/cluster-host" completions zsh >"$stage/completions/_cluster-host"
@@ -118,6 +121,9 @@ done
 # Files of other versions would get into SHA256SUMS and into the image.
 find dist -maxdepth 1 -name 'cluster-host[-_]*' ! -name "*[-_]$version-*" -delete
 if [[ $system == linux ]]; then
+    cp -R "$bundle" dist/dynamic
+    add cluster-host-bundle.dynamic cluster-host contrib/bundle/cluster-host-bundle_bin.cdx.json dist/dynamic
+    scripts/archive.py dist/dynamic "dist/cluster-host-bundle-$version-$arch-linux-dynamic.tar.gz"
     repository=$(manifest repository)
     contrib/static/glibc-licence.sh "$arch-linux-gnu-gcc" "$repository" "$version" >"$bundle/GLIBC-LICENCE.txt"
     # Debian packages need a maintainer, and a changelog in Debian's format.
@@ -129,11 +135,12 @@ if [[ $system == linux ]]; then
     # [package.metadata.deb] in cluster-host/Cargo.toml lists the files of the package.
     cargo deb --quiet --package cluster-host --no-build --no-strip --target "$target" --maintainer "$maintainer" --output dist/ >/dev/null
 fi
+git ls-files -z --others --exclude-standard '*.cdx.json' | xargs -0 rm
 # The program in bin/ finds its plugins here, wherever the archive is unpacked.
 mkdir -p "$stage/lib/cluster-host"
 mv "$stage/plugins" "$stage/lib/cluster-host/"
 scripts/archive.py "$stage" "dist/cluster-host-$version-$target.tar.gz"
 scripts/archive.py "$bundle" "dist/cluster-host-bundle-$version-$arch-$system.tar.gz"
-rm -rf "$stage" "$bundle" dist/debian
+rm -rf "$stage" "$bundle" dist/debian dist/dynamic
 cd dist
 shasum --algorithm 256 cluster-host[-_]* | tee SHA256SUMS

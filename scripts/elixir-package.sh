@@ -29,7 +29,7 @@ if [[ $2 != --checksums ]]; then
 fi
 
 checksums=
-for platform in {x86_64,aarch64}-{linux,macos}; do
+for platform in {x86_64,aarch64}-{linux,linux-dynamic,macos}; do
     archive=cluster-host-bundle-$version-$platform.tar.gz
     checksum=$(awk -v archive="$archive" '$2 == archive { print $1 }' "$3")
     [[ -n $checksum ]] || fail "$3: $archive is missing; use the file SHA256SUMS of a complete release"

@@ -1,40 +1,46 @@
 //! Builds the example strategy in C, and loads the plugin.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use crate::host::{Host, Launch, Plugins, cluster_host, outcome};
 
-const NAME: &str = "libstrategy_c.so";
-
-/// Builds the example into a plugin directory, with one replacement in its source code.
-fn build(plugins: &Plugins, file: &str, change: (&str, &str)) {
+/// Builds the example into a plugin directory, with replacements in its source code. Returns the plugin file.
+pub(crate) fn build(plugins: &Plugins, changes: &[(&str, &str)]) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let source = fs::read_to_string(root.join("examples/strategy-c/machines.c")).unwrap();
-    assert!(source.contains(change.0), "{}", change.0);
-    let changed = plugins.path().join("machines.c");
-    fs::write(&changed, source.replace(change.0, change.1)).unwrap();
-    let compiled = Command::new("cc")
-        .args([
-            "-std=c11",
-            "-D_DEFAULT_SOURCE",
-            "-Wall",
-            "-Werror",
-            "-O2",
-            "-fPIC",
-            "-shared",
-            "-pthread",
-            "-I",
-        ])
-        .arg(root.join("cluster-sdk/include"))
-        .arg(&changed)
-        .arg("-o")
-        .arg(plugins.path().join(file))
-        .output()
-        .unwrap();
+    let mut source = fs::read_to_string(root.join("examples/strategy-c/machines.c")).unwrap();
+    for (old, new) in changes {
+        assert!(source.contains(old), "{old}");
+        source = source.replace(old, new);
+    }
+    let (changed, file) = (plugins.path().join("machines.c"), plugins.path().join("libstrategy_c.so"));
+    fs::write(&changed, source).unwrap();
+    compile(&changed, &root.join("cluster-sdk/include"), &file);
+    file
+}
+
+/// Compiles a plugin with the header in the directory `include`.
+pub(crate) fn compile(source: &Path, include: &Path, plugin: &Path) {
+    let mut cc = Command::new("cc");
+    cc.args([
+        "-std=c11",
+        "-D_DEFAULT_SOURCE",
+        "-Wall",
+        "-Werror",
+        "-O2",
+        "-fPIC",
+        "-shared",
+        "-pthread",
+        "-I",
+    ]);
+    let compiled = cc.arg(include).arg(source).arg("-o").arg(plugin).output().unwrap();
     assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
 }
 
-fn config(file: &str) -> String {
+pub(crate) fn config(file: &str) -> String {
     format!(
         "[topologies.hall]\nstrategy = \"machines\"\nconnect = \"none\"\n\
          config = {{ file = \"{file}\" }}\n"
@@ -45,7 +51,7 @@ fn config(file: &str) -> String {
 #[test]
 fn members_come_and_go() {
     let plugins = Plugins::with(&[]);
-    build(&plugins, NAME, ("", ""));
+    build(&plugins, &[]);
     let machines = plugins.path().join("machines");
     fs::write(&machines, "a@h1 b@h2\nc@h3\n").unwrap();
     let config = config(machines.to_str().unwrap());
@@ -63,10 +69,23 @@ fn members_come_and_go() {
     assert!(host.terminate().success(), "{}", host.log());
 }
 
+/// The plugin blocks before its first heartbeat.
+#[test]
+fn a_blocked_instance_is_killed() {
+    let plugins = Plugins::with(&[]);
+    build(
+        &plugins,
+        &[("instance *self = arg;", "instance *self = arg;\nnanosleep(&(struct timespec){999, 0}, NULL);")],
+    );
+    let config = config("/dev/null") + "opts.isolation.process.hang_after = '500ms'";
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_health("hall", "degraded", &["no heartbeat within 500ms"]);
+}
+
 #[test]
 fn config_is_validated() {
     let plugins = Plugins::with(&[]);
-    build(&plugins, NAME, ("", ""));
+    build(&plugins, &[]);
     let directory = plugins.path().to_str().unwrap();
     let (code, out, errors) = outcome(&cluster_host(&["plugins", "--plugins", directory]));
     assert!(code == Some(0) && out.contains("strategy-c") && out.contains("machines"), "{out}{errors}");
@@ -86,7 +105,7 @@ fn config_is_validated() {
 #[test]
 fn doctor_works_without_a_diagnose_function_in_the_plugin() {
     let plugins = Plugins::with(&[]);
-    build(&plugins, NAME, ("", ""));
+    build(&plugins, &[]);
     let machines = plugins.path().join("machines");
     fs::write(&machines, "a@h1 b@h2\n").unwrap();
     let setup = crate::doctor::Setup::new(&config(machines.to_str().unwrap()), plugins.path());
@@ -104,7 +123,7 @@ fn incomplete_tables_are_rejected() {
         (("&TABLE}", "0 ? &TABLE : NULL}"), "the pointer to its table is not valid"),
     ] {
         let plugins = Plugins::with(&[]);
-        build(&plugins, NAME, change);
+        build(&plugins, &[change]);
         let directory = plugins.path().to_str().unwrap();
         let describe = ["strategies", "--plugins", directory, "machines"];
         let (code, out, errors) = outcome(&cluster_host(&describe));

@@ -85,3 +85,14 @@ fn gossip_finds_only_nodes_of_the_named_cluster() {
     let (code, out, errors) = discover("gossip", &config, &["--timeout", "3s"]);
     assert_eq!((code, out.as_str()), (Some(0), "partial view: 0 nodes, for 30s\n"), "{errors}");
 }
+
+#[test]
+fn a_strategy_that_listens_finds_all_nodes() {
+    let lan = Lan::new();
+    let names = ["a", "b", "c", "d", "e"].map(|name| format!("{name}@127.0.0.1"));
+    let hosts = names.each_ref().map(|name| lan.start(name, ""));
+    hosts[0].wait_up(&names);
+    let config = format!("{{ port = {}, multicast_if = '127.0.0.1' }}", lan.port);
+    let (code, out, errors) = discover("gossip", &config, &["--cluster", "test", "--timeout", "30s"]);
+    assert!(code == Some(0) && out.starts_with("partial view: 5 nodes"), "{out}{errors}");
+}

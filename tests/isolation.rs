@@ -3,6 +3,7 @@
 mod confinement;
 mod connectors;
 mod faults;
+mod files;
 mod thousand;
 
 use std::{fs, path::Path};

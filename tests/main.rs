@@ -11,6 +11,7 @@ mod basic;
 mod beam;
 mod browser;
 mod c_strategy;
+mod conformance;
 mod connectors;
 mod consul;
 mod contract;

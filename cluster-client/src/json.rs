@@ -115,8 +115,12 @@ pub struct Topology {
     pub strategy: String,
     /// Plugin that contains the strategy; null if no plugin has it.
     pub plugin: Option<String>,
+    /// Process in which the strategy runs.
+    pub isolation: Isolation,
     /// Name of the connector.
     pub connector: String,
+    /// Process in which the connector runs; null without a connector.
+    pub connector_isolation: Option<Isolation>,
     /// Health, and the nodes that need attention.
     #[serde(flatten)]
     pub status: TopologyStatus,
@@ -137,6 +141,18 @@ pub struct Topology {
     pub last_success: Option<SystemTime>,
     /// Errors of the discovery since the strategy was configured.
     pub errors: DiscoveryErrors,
+}
+
+/// Process in which the code of a plugin runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Isolation {
+    /// The daemon itself.
+    #[default]
+    InProcess,
+    /// A process of its own.
+    Process,
 }
 
 /// Number of errors of the discovery, by kind.

@@ -18,9 +18,9 @@ pub use self::{
     filter::{FilterError, MemberFilter},
     http::{Response, encode},
     json::{
-        DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Members, NodeUpdate, Plugin,
-        PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind,
-        Target, Topologies, Topology, UpdatedNode,
+        DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members, NodeUpdate,
+        Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync,
+        ResyncKind, Target, Topologies, Topology, UpdatedNode,
     },
     update::{Message, Update},
 };

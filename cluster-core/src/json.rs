@@ -11,9 +11,10 @@ use serde::{
     de::{self, Visitor},
 };
 
+#[cfg(feature = "membership")]
+use crate::event::{Cursor, Epoch};
 use crate::{
     attributes::Attributes,
-    event::{Cursor, Epoch},
     name::{NodeName, TopologyName},
     node::Node,
     reason::{Reason, ReasonCode},
@@ -214,6 +215,9 @@ macro_rules! json_string {
 json_string! {
     NodeName: "a node name",
     TopologyName: "a topology name",
+}
+#[cfg(feature = "membership")]
+json_string! {
     Epoch: "an epoch of 16 hexadecimal digits",
     Cursor: "a cursor of the form EPOCH:REVISION",
 }

@@ -6,44 +6,70 @@
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.
 //! - [`EventLog`] stores the events. A subscriber that was interrupted continues at its cursor.
+//!
+//! The last two need the default feature `membership`, which plugins leave out.
+
+#![cfg_attr(
+    not(feature = "membership"),
+    allow(dead_code, unreachable_pub, unused_imports, reason = "only the membership uses some parts")
+)]
 
 mod attributes;
 mod backoff;
+#[cfg(feature = "membership")]
 mod connections;
+#[cfg(feature = "membership")]
 mod discovery;
+#[cfg(feature = "membership")]
 mod event;
+#[cfg(feature = "membership")]
 mod explanation;
+mod health;
 #[cfg(feature = "serde")]
 mod json;
+#[cfg(feature = "membership")]
 mod log;
+#[cfg(feature = "membership")]
 mod member;
+#[cfg(feature = "membership")]
 pub mod membership;
 mod name;
 mod node;
+#[cfg(feature = "membership")]
 mod observation;
+#[cfg(feature = "membership")]
 mod queue;
 mod reason;
+#[cfg(feature = "membership")]
 mod snapshot;
+#[cfg(feature = "membership")]
 mod status;
 mod time;
 mod view;
 
-pub use attributes::Attributes;
-pub use backoff::Backoff;
-pub use event::{Cursor, CursorError, Epoch, Event, EventKind};
-pub use explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails};
 #[cfg(feature = "serde")]
-pub use json::{Rfc3339, Rfc3339Option};
-pub use log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription};
-pub use member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence};
-pub use membership::Membership;
-pub use name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName};
-pub use node::{
-    FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef, Readiness,
+pub use self::json::{Rfc3339, Rfc3339Option};
+pub use self::{
+    attributes::Attributes,
+    backoff::Backoff,
+    health::Health,
+    name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},
+    node::{
+        FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
+        Readiness,
+    },
+    reason::{Reason, ReasonCode},
+    time::Now,
+    view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
 };
-pub use observation::{Liveness, Observation};
-pub use reason::{Reason, ReasonCode};
-pub use snapshot::Snapshot;
-pub use status::{Health, MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus};
-pub use time::Now;
-pub use view::{Changes, Completeness, NodeList, Report, View};
+#[cfg(feature = "membership")]
+pub use self::{
+    event::{Cursor, CursorError, Epoch, Event, EventKind},
+    explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
+    log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
+    member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
+    membership::Membership,
+    observation::{Liveness, Observation},
+    snapshot::Snapshot,
+    status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
+};

@@ -21,6 +21,7 @@ const INCARNATION: &str = ".incarnation";
 const LEASE: &str = ".lease";
 const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
+const NAME: &str = ".name";
 const NOT_READY: &str = ".not_ready";
 const SOURCE: &str = ".source";
 
@@ -94,6 +95,9 @@ pub enum NodeError {
         /// The key, with replacement characters for invalid UTF-8.
         key: String,
     },
+    /// The pairs of [`Node::from_pairs`] have no name.
+    #[error("the pairs of a node lack the key \".name\"")]
+    NoName,
     /// The name of a node is not valid.
     #[error(transparent)]
     Name(#[from] NameError),
@@ -351,6 +355,45 @@ impl Node {
         }
         check_entries(&name, entries)?;
         Ok(Self { name, entries: entries.into() })
+    }
+
+    /// Returns the node as pairs of keys and values, for a source that stores strings, such as a TXT record of
+    /// DNS-SD. Attributes keep their keys. All other keys begin with a dot. `.address` has all addresses, separated
+    /// by spaces.
+    ///
+    /// ```
+    /// use cluster_core::Node;
+    ///
+    /// let node = Node::try_new("a@h")?.address("h:1").address("h:2").attribute("zone", "eu").with_incarnation(7);
+    /// let pairs = node.to_pairs();
+    /// assert_eq!((&*pairs[".name"], &*pairs[".address"], &*pairs["zone"]), ("a@h", "h:1 h:2", "eu"));
+    /// let read = Node::from_pairs(&pairs)?;
+    /// assert_eq!((read.addresses().count(), read.incarnation(), read.to_pairs()), (2, Some(7), pairs));
+    /// assert!(Node::from_pairs([("zone", "eu")]).is_err(), "the name is missing");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn to_pairs(&self) -> BTreeMap<String, String> {
+        let addresses = self.addresses().collect::<Vec<_>>().join(" ");
+        let own = [(NAME, self.name.as_str())].into_iter();
+        let own = own.chain([(ADDRESS, addresses.as_str())].into_iter().filter(|_| !addresses.is_empty()));
+        self.entries().chain(own).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    /// Creates a node from the result of [`Node::to_pairs`], in any order.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the key `.name` is missing, a pair is not valid, or the node exceeds a limit.
+    pub fn from_pairs(
+        pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+    ) -> Result<Self, NodeError> {
+        let owned =
+            pairs.into_iter().map(|(key, value)| (key.as_ref().to_owned(), value.as_ref().to_owned()));
+        let mut pairs: BTreeMap<_, _> = owned.collect();
+        let node = Self::try_new(&pairs.remove(NAME).ok_or(NodeError::NoName)?)?;
+        let node = pairs.remove(ADDRESS).unwrap_or_default().split_whitespace().fold(node, Self::address);
+        let node = node.with_entries(pairs.iter().map(|(key, value)| (Cow::from(key), value.as_str())));
+        Self::from_entry_bytes(node.name, &node.entries)
     }
 
     /// Appends the encoded node to a buffer.

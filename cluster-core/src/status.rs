@@ -1,11 +1,8 @@
 //! Status of a topology: its health, and the nodes that its strategy no longer reports.
 
-use std::{fmt, time::SystemTime};
+use std::time::SystemTime;
 
-use crate::{
-    name::{NodeName, names},
-    reason::Reason,
-};
+use crate::{health::Health, name::NodeName, reason::Reason};
 
 /// Status of a topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,23 +33,6 @@ pub struct TopologyStatus {
 
 /// Maximum number of names in each list of a [`TopologyStatus`], which is rebuilt after each input.
 pub const NAMES_SHOWN_MAX: usize = 100;
-
-/// Health of a topology.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-pub enum Health {
-    /// The strategy has not reported yet.
-    Starting,
-    /// The strategy works.
-    Running,
-    /// The strategy or the connector has an error. The last members stay.
-    Degraded,
-    /// The source rejects the credentials or the permissions. The last members stay.
-    Denied,
-    /// The strategy has exited and does not restart.
-    Stopped,
-}
 
 /// Why a strategy does not report a node any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +67,3 @@ pub struct MissingNode {
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub removed_at: Option<SystemTime>,
 }
-
-names!(Health {
-    Starting => "starting", Running => "running", Degraded => "degraded", Denied => "denied", Stopped => "stopped",
-});

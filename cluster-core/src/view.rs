@@ -7,6 +7,9 @@ use crate::{
     node::{LIST_BYTES_MAX, Node, NodeError, NodeRef, Rank},
 };
 
+/// Maximum number of parts of a source, such as namespaces or DNS names. Each node has one bit for each part.
+pub const PARTS_MAX: usize = 64;
+
 /// Whether a list contains all nodes of the topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Completeness {
@@ -28,6 +31,7 @@ pub enum Completeness {
 /// # Ok::<(), cluster_core::NameError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct View {
     /// Part of the source that the list describes, such as a namespace or a DNS name. `None` means the whole
     /// source. A source either always has parts or never. Until a part has answered, report an empty partial
@@ -57,12 +61,13 @@ pub struct View {
 /// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
 /// membership.handle_report(&shop, Report::Reset(View::complete([a.clone(), b])), now)?;
 /// // The node a@h has left.
-/// let changes = Changes { removals: [a].into_iter().collect(), ..Changes::default() };
+/// let changes = Changes::default().with_removals([a]);
 /// membership.handle_report(&shop, Report::Apply(changes), now)?;
 /// assert_eq!(membership.snapshot().members.len(), 1);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
 pub struct Changes {
     /// Part of the source that has changed. See [`View::part`].
     pub part: Option<Arc<str>>,
@@ -74,6 +79,9 @@ pub struct Changes {
     /// Nodes that have left the part, or without a part, the complete source. They are removed immediately,
     /// unless another part reports them. A node that is merely missing does not belong here.
     pub removals: NodeList,
+    /// Nodes that the strategy has lost without a leave message, as when their announcements have expired. They
+    /// are silent until they are reported again, as after the end of `ttl`. Unknown nodes are ignored.
+    pub silent: NodeList,
 }
 
 /// Report of a strategy: a new list of nodes, or changes to the last one.
@@ -146,6 +154,36 @@ impl View {
     }
 
     /// Sets the time after which a node is silent if it is not reported again.
+    #[must_use]
+    pub fn with_ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = Some(ttl);
+        self
+    }
+}
+
+impl Changes {
+    /// Sets [`Changes::upserts`].
+    #[must_use]
+    pub fn with_upserts(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
+        self.upserts = nodes.into_iter().collect();
+        self
+    }
+
+    /// Sets [`Changes::removals`].
+    #[must_use]
+    pub fn with_removals(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
+        self.removals = nodes.into_iter().collect();
+        self
+    }
+
+    /// Sets [`Changes::silent`].
+    #[must_use]
+    pub fn with_silent(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
+        self.silent = nodes.into_iter().collect();
+        self
+    }
+
+    /// Sets [`Changes::ttl`].
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);

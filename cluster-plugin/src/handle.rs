@@ -15,6 +15,11 @@ pub type InstanceHandle = Box<dyn Instance>;
 
 /// Strategies and connectors of one plugin.
 pub trait Plugin: fmt::Debug + Send + Sync {
+    /// Whether the code runs in processes of its own.
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     /// Returns a description of each strategy and connector.
     ///
     /// # Errors

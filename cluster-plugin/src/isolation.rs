@@ -29,7 +29,7 @@ use crate::platform::HAS_SANDBOX;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum IsolationConfig {
-    /// In-process for the plugins of this project, and a process of its own for third-party plugins.
+    /// In-process for the plugins that were shipped with this program, and a process of its own for all others.
     #[default]
     ByPlugin,
     /// On threads of this process.

@@ -9,6 +9,7 @@
 //! - [`open_plugin`] loads a plugin into this process, or prepares a process of its own, as an
 //!   [`IsolationConfig`] requires.
 //! - [`Probe`] runs one strategy or connector alone.
+//! - `test_conformance` checks a plugin file against the rules of the ABI.
 //!
 //! The checks find damaged and unsuitable files. They do not make a plugin harmless: a plugin runs with the
 //! rights of its user.
@@ -22,6 +23,8 @@
 )]
 
 mod config;
+#[cfg(feature = "loader")]
+mod conformance;
 pub mod connectors;
 mod error;
 mod handle;
@@ -59,7 +62,11 @@ pub use signature::{NotAKey, SignatureError, TrustedKey, sign_command, signature
 pub use source::{BuiltinPlugin, Source};
 pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError};
 #[cfg(feature = "loader")]
-pub use {loader::load, subprocess::run_plugin_process};
+pub use {
+    conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},
+    loader::load,
+    subprocess::run_plugin_process,
+};
 
 /// Entry points of `make fuzz`.
 #[cfg(all(fuzzing, feature = "loader"))]

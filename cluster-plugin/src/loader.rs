@@ -1,9 +1,9 @@
 //! Loads plugins into this process.
 //!
-//! On Linux, the file that was checked stays open, and the dynamic loader opens it by the name of its
-//! descriptor in `/proc`. The descriptor is never closed: glibc identifies a library by the name that it was
-//! opened with, so for a reused descriptor number it would return the old library. If the content was hashed,
-//! the descriptor is that of a sealed copy.
+//! Only a sealed copy is loaded, because writing to the file of a loaded library crashes the process. On Linux,
+//! the dynamic loader opens the copy by the name of its descriptor in `/proc`. The descriptor is never closed:
+//! glibc identifies a library by the name that it was opened with, so for a reused descriptor number it would
+//! return the old library.
 //!
 //! The dynamic loader of macOS needs a path. There, the open file is copied to a private directory, checked
 //! again, loaded, and removed.
@@ -64,8 +64,8 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     if !plugin.manifest.unwinds {
         return Err(RejectedPlugin { path: plugin.path.clone(), reason: RejectReason::PanicAborts }.into());
     }
-    // A loaded content stays valid, even if its file has changed since.
-    let loaded = plugin.content.and_then(|_| loaded_plugins().get(&plugin.code_id()).copied());
+    // A loaded copy stays valid, even if its file has changed since.
+    let loaded = loaded_plugins().get(&plugin.code_id()).copied();
     if let Some(loaded) = loaded {
         return Ok(loaded);
     }
@@ -85,17 +85,18 @@ pub(crate) fn is_static_program() -> bool {
     !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
 }
 
-/// Opens a plugin that was checked before, and checks it again. If its content was hashed, the returned file
-/// is a sealed copy.
+/// Returns a sealed copy of a plugin that was checked before, and checks the copy.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin), LoadError> {
-    let (file, plugin) = match checked.content {
-        Some(_) => inspect::open_sealed_copy(&checked.path)?,
-        None => inspect::open_file(&checked.path)?,
-    };
-    if plugin.handshake != checked.handshake || plugin.content != checked.content {
-        return Err(LoadError::Changed(checked.path.clone()));
+    let path = &checked.path;
+    let (copy, plugin) = inspect::in_directory_of(path, |directory| match checked.content {
+        Some(_) => directory.inspect_sealed_copy(path),
+        None => inspect::inspect_copy(&directory.open_file(path)?, path),
+    })?;
+    // This includes a file that was written while it was copied.
+    if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
+        return Err(LoadError::Changed(path.clone()));
     }
-    Ok((file, plugin))
+    Ok((copy, plugin))
 }
 
 /// Loads an open file that was checked.

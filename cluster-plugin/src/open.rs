@@ -9,18 +9,6 @@ use crate::{
     source::Source,
 };
 
-/// The plugins of this project. They run in-process by default, because that needs less memory. This does not
-/// mean that they are trusted: any plugin can have one of these names.
-const IN_PROCESS_BY_DEFAULT: [&str; 7] = [
-    "strategy-gossip",
-    "strategy-epmd",
-    "strategy-k8s",
-    "strategy-dns",
-    "strategy-postgres",
-    "strategy-basic",
-    "strategy-ec2",
-];
-
 /// Loads a plugin into this process, or prepares processes for it.
 ///
 /// `config` is the config of the strategy or connector. A process of its own may read the files that the
@@ -58,8 +46,11 @@ pub fn open_plugin(
     }
 }
 
+/// Whether a plugin was shipped with this program. Then it runs in-process, because that needs less memory. This
+/// prevents accidents, and is no protection against a plugin that claims so.
 fn runs_in_process_by_default(source: Source<'_>) -> bool {
-    source.path().is_none() || IN_PROCESS_BY_DEFAULT.contains(&source.manifest().name.as_str())
+    let manifest = source.manifest();
+    source.path().is_none() || (manifest.is_shipped && manifest.version == env!("CARGO_PKG_VERSION"))
 }
 
 #[cfg(test)]

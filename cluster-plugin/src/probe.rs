@@ -21,6 +21,8 @@ use crate::handle::Plugin;
 
 /// Time for the instance to end after its result has arrived.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// Time without a new node after which a partial result is final.
+const QUIET_TIME: Duration = Duration::from_secs(1);
 /// Limit of the nodes of a discovery result. It is the default of `members_max`.
 const NODES_MAX: usize = 100_000;
 
@@ -63,7 +65,7 @@ impl Probe {
     /// the cluster name in `local`. `label` is the name of the instance in the log.
     #[must_use]
     pub fn new(kind: ExportKind, name: &str, config: Value, label: &str, local: LocalNode) -> Self {
-        let local = LocalNode { present: false, ..local };
+        let local = local.with_present(false);
         Self { kind, name: name.to_owned(), config, label: label.to_owned(), local }
     }
 
@@ -75,7 +77,18 @@ impl Probe {
         let (callbacks, mut events) = Callbacks::new(&self.label);
         let instance = plugin.start(&self.start_request(None), Arc::new(callbacks))?;
         let mut result = ProbeResult::default();
-        result.collect(&mut events, within, ProbeResult::is_conclusive).await;
+        let collecting = async {
+            result.collect(&mut events, within, ProbeResult::is_conclusive).await;
+            // A strategy that listens may call itself healthy before all nodes have answered.
+            while result.discovered.as_ref().is_some_and(|it| it.completeness == Completeness::Partial) {
+                let before = result.node_count();
+                result.collect(&mut events, QUIET_TIME, |it| it.problem().is_some() || it.has_exited()).await;
+                if result.node_count() == before {
+                    break;
+                }
+            }
+        };
+        let _timed_out = timeout(within, collecting).await;
         instance.stop(StopReason::Restart, STOP_WITHIN);
         // A reason or more nodes can follow the first report.
         result.collect(&mut events, STOP_WITHIN, ProbeResult::has_exited).await;
@@ -145,12 +158,18 @@ impl ProbeResult {
 
     /// Whether there is a discovery result, or a reason why there is none.
     ///
-    /// An empty partial result is not enough: strategies that listen to other nodes begin with it.
+    /// A strategy that listens to other nodes has only partial results. It reports that it is healthy when each node
+    /// had the time to send a heartbeat.
     fn is_conclusive(&self) -> bool {
+        let is_healthy = self.status.as_ref().is_some_and(|status| status.health == Health::Running);
         let has_nodes = |discovered: &Discovered| {
-            discovered.completeness == Completeness::Complete || !discovered.nodes.is_empty()
+            discovered.completeness == Completeness::Complete || (is_healthy && !discovered.nodes.is_empty())
         };
         self.discovered.as_ref().is_some_and(has_nodes) || self.problem().is_some() || self.has_exited()
+    }
+
+    fn node_count(&self) -> usize {
+        self.discovered.as_ref().map_or(0, |discovered| discovered.nodes.len())
     }
 
     fn has_exited(&self) -> bool {
@@ -194,7 +213,8 @@ impl ProbeResult {
                     discovered.ttl = changes.ttl.or(discovered.ttl);
                     discovered.nodes.extend(by_name(&changes.upserts));
                     discovered.nodes.retain(|name, _| {
-                        !changes.removals.iter().any(|removed| removed.to_name().as_ref() == Ok(name))
+                        let mut absent = changes.removals.iter().chain(changes.silent.iter());
+                        !absent.any(|absent| absent.to_name().as_ref() == Ok(name))
                     });
                 }
             }
@@ -216,6 +236,7 @@ struct Callbacks {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a probe has few events")]
 enum ProbeEvent {
     Report(Report),
     Status(InstanceStatus),

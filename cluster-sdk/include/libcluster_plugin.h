@@ -1,11 +1,11 @@
 /* libcluster_plugin.h: plugins for cluster-host in C, or in any language that can export C symbols.
  *
- * This is the same ABI, version 1.0, as in the Rust crate cluster-sdk. A test compares both. Only 64-bit little-endian
+ * This is the same ABI, version 2.0, as in the Rust crate cluster-sdk. A test compares both. Only 64-bit little-endian
  * targets are supported.
  *
- * A plugin is a shared library that exports one symbol: libcluster_plugin_v1__ followed by the name of the plugin.
+ * A plugin is a shared library that exports one symbol: libcluster_plugin_v2__ followed by the name of the plugin.
  *
- *     LIBCLUSTER_EXPORT const libcluster_entry libcluster_plugin_v1__mine = {
+ *     LIBCLUSTER_EXPORT const libcluster_entry libcluster_plugin_v2__mine = {
  *         LIBCLUSTER_HANDSHAKE("mine", "1.0.0", "s:mine"), &table };
  *
  * cluster-host reads the handshake from the file before it loads the library, so the handshake must be constant.
@@ -14,6 +14,7 @@
  * - Bytes are valid only during the call, and have no NUL at their end.
  * - Strings are UTF-8. Configs, contexts, answers and counters are JSON.
  * - Ignore unknown JSON keys, unknown codes, and functions at the end of the tables. Later versions may add them.
+ * - `cluster-host plugins test FILE` checks a plugin against these rules.
  * - Any thread may call the functions of a plugin. They must return soon: start a thread for the work.
  * - Any thread of an instance may call the host, from `start` until `exited`. `host_ctx` is valid until `destroy` returns
  *   LIBCLUSTER_OK.
@@ -30,7 +31,7 @@
 #error "libcluster_plugin.h is for 64-bit little-endian targets"
 #endif
 
-#define LIBCLUSTER_ABI_MAJOR 1
+#define LIBCLUSTER_ABI_MAJOR 2
 #define LIBCLUSTER_ABI_MINOR 0
 #define LIBCLUSTER_INTERFACE_C 2
 /* The plugin does not abort the process. */
@@ -61,7 +62,8 @@ enum { LIBCLUSTER_COMPLETE = 0, LIBCLUSTER_PARTIAL = 1 };
 enum {
     LIBCLUSTER_UPSERTS = 0,
     LIBCLUSTER_REMOVALS = 1, /* nodes that have left */
-    LIBCLUSTER_PART = 2      /* name of the part of the source, such as a namespace */
+    LIBCLUSTER_PART = 2,     /* name of the part of the source, such as a namespace */
+    LIBCLUSTER_SILENT = 3    /* nodes that the strategy has lost without a leave message */
 };
 enum { LIBCLUSTER_STARTING = 0, LIBCLUSTER_RUNNING = 1, LIBCLUSTER_DEGRADED = 2, LIBCLUSTER_DENIED = 3 };
 enum { LIBCLUSTER_ERROR = 1, LIBCLUSTER_WARN = 2, LIBCLUSTER_INFO = 3, LIBCLUSTER_DEBUG = 4, LIBCLUSTER_TRACE = 5 };
@@ -98,7 +100,8 @@ typedef struct {
 typedef struct {
     uint64_t functions;
     const void *reserved;
-    /* If the context of `start` has heartbeat_ms, the thread of the instance must call this at that interval. */
+    /* If the context of `start` has heartbeat_ms, the thread of the instance must call this at that interval, from its
+     * start on. Otherwise, its process is killed. See libcluster_heartbeat_ms. */
     void (*heartbeat)(const void *ctx);
     void (*log)(const void *ctx, uint32_t level, libcluster_bytes target, libcluster_bytes message);
     /* A report: begin, chunks of complete records, commit. The commit returns whether the host accepts it. */
@@ -126,7 +129,7 @@ typedef struct {
     uint32_t kind;
     libcluster_bytes name;
     libcluster_bytes config;  /* JSON */
-    libcluster_bytes context; /* JSON with topology, local and log_level, and diagnose for a diagnosis */
+    libcluster_bytes context; /* JSON with topology, local and log_level, and heartbeat_ms and diagnose if they apply */
     const libcluster_host *host;
     const void *host_ctx;
 } libcluster_start;
@@ -220,6 +223,16 @@ static inline libcluster_bytes libcluster_text(const char *text) {
 static inline libcluster_reason libcluster_reason_of(const char *message, const char *help) {
     libcluster_reason reason = {libcluster_text(message ? message : ""), libcluster_text(help ? help : "")};
     return reason;
+}
+
+/* Returns heartbeat_ms of a context, or 0. It is always the first key. */
+static inline uint64_t libcluster_heartbeat_ms(libcluster_bytes context) {
+    static const char key[] = "{\"heartbeat_ms\":";
+    uint64_t ms = 0;
+    if (context.len < sizeof key || memcmp(context.ptr, key, sizeof key - 1) != 0) return 0;
+    for (size_t at = sizeof key - 1; at < context.len && context.ptr[at] >= '0' && context.ptr[at] <= '9'; at++)
+        ms = 10 * ms + (uint64_t)(context.ptr[at] - '0');
+    return ms;
 }
 
 /* Records of nodes. Begin a record with libcluster_node, and add attributes with libcluster_attribute. The key ".address" adds

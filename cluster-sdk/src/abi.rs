@@ -1,4 +1,4 @@
-//! Plugin ABI, version 1: the handshake, the function tables, and the codes in them.
+//! Plugin ABI, version 2: the handshake, the function tables, and the codes in them.
 //!
 //! ```text
 //! strategy → Context → HostClient → HostTable → HostFunctions → CallDecoder → HostCallbacks → daemon
@@ -11,20 +11,25 @@
 //! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the
 //! handshake never change within a major version. A new [`handshake::ABI_MINOR`] may add functions at the end
 //! of a table, codes, attributes and JSON keys. A plugin and a host with different minor versions work
-//! together: see [`layout`]. `tests/golden/abi-v1.txt` contains the complete ABI.
+//! together: see [`layout`]. `tests/golden/abi-v2.txt` contains the complete ABI.
 //!
 //! **Lifetimes.** The host context that `start` receives is valid until `destroy` returns OK. If the thread
 //! of an instance does not end, `destroy` returns BUSY, and the host leaks the context.
 
+#[cfg(feature = "host")]
 mod c_table;
 mod entry;
 pub(crate) mod guard;
 pub mod handshake;
 pub(crate) mod host_client;
+#[cfg(feature = "host")]
 mod host_functions;
+#[cfg(feature = "host")]
 pub mod layout;
+#[cfg(feature = "host")]
 pub(crate) mod loaded_plugin;
 mod plugin_functions;
+#[cfg(feature = "host")]
 pub(crate) mod running_instance;
 pub mod table;
 

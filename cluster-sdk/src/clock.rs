@@ -1,6 +1,6 @@
 //! Clock of an instance: the system clock, or a fake clock in tests.
 
-#[cfg(feature = "fake-clock")]
+#[cfg(feature = "testing")]
 mod fake;
 
 use std::{future::Future, io, time::Duration};
@@ -11,7 +11,7 @@ use tokio::{
     time::Instant,
 };
 
-#[cfg(feature = "fake-clock")]
+#[cfg(feature = "testing")]
 pub(crate) use self::fake::{AdvanceResult, ClockControl, FakeClock};
 
 /// Distance of a deadline that cannot be calculated.
@@ -21,14 +21,14 @@ const FAR: Duration = Duration::from_secs(86_400 * 365);
 #[derive(Debug, Clone)]
 pub(crate) enum Clock {
     System,
-    #[cfg(feature = "fake-clock")]
+    #[cfg(feature = "testing")]
     Fake(std::sync::Arc<FakeClock>),
 }
 
 impl Clock {
     /// Returns the clock for an instance that this thread starts.
     pub(crate) fn of_this_start() -> Self {
-        #[cfg(feature = "fake-clock")]
+        #[cfg(feature = "testing")]
         if let Some(clock) = FakeClock::of_this_start() {
             return Self::Fake(clock);
         }
@@ -39,7 +39,7 @@ impl Clock {
     pub(crate) fn deadline(&self, within: Duration) -> Instant {
         let now = match self {
             Self::System => Instant::now(),
-            #[cfg(feature = "fake-clock")]
+            #[cfg(feature = "testing")]
             Self::Fake(clock) => clock.now(),
         };
         now.checked_add(within).unwrap_or_else(|| now.checked_add(FAR).unwrap_or(now))
@@ -49,7 +49,7 @@ impl Clock {
     pub(crate) fn runtime(&self) -> io::Result<Runtime> {
         match self {
             Self::System => Builder::new_current_thread().enable_all().build(),
-            #[cfg(feature = "fake-clock")]
+            #[cfg(feature = "testing")]
             Self::Fake(clock) => {
                 let runtime = Builder::new_current_thread().enable_all().start_paused(true).build();
                 let entered = runtime.as_ref().map(Runtime::enter);
@@ -69,7 +69,7 @@ impl Clock {
     ) -> Option<T> {
         match self {
             Self::System => Some(runtime.block_on(tasks.run_until(work))),
-            #[cfg(feature = "fake-clock")]
+            #[cfg(feature = "testing")]
             Self::Fake(clock) => clock.run(runtime, tasks, work),
         }
     }

@@ -139,6 +139,7 @@ pub trait Connector: Sized + 'static {
 
 /// Result of an operation. The reasons are shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The operation succeeded.
     Done,
@@ -165,6 +166,7 @@ pub enum Outcome {
 /// # Ok::<(), cluster_sdk::NodeError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Operation {
     /// Connect to a node.
     Connect(Node),

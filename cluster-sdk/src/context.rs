@@ -47,8 +47,7 @@ pub const COUNTERS_MAX: usize = 64;
 ///     async fn run(_: Config, ctx: Context) -> Result<()> {
 ///         // First the complete list, then changes.
 ///         ctx.report(View::complete([Node::try_new("a@h")?, Node::try_new("b@h")?]))?;
-///         let removals = [Node::try_new("a@h")?].into_iter().collect();
-///         ctx.apply(Changes { removals, ..Changes::default() })?;
+///         ctx.apply(Changes::default().with_removals([Node::try_new("a@h")?]))?;
 ///         ctx.count("changes", 1);
 ///         ctx.degraded("the source has ended its stream");
 ///         // Waits for the stop, to clean up.

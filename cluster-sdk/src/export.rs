@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use crate::{
-    abi::handshake::ExportKind,
+    abi::handshake::{ExportKind, is_equal},
     config::{self, ConfigError},
     connector::Connector,
     connector_runtime::{ConnectorRequest, serve},
@@ -263,15 +263,4 @@ const fn check_name(name: &str) {
         assert!(allowed, "NAME may have lower case letters, digits, '-' and '_' only");
         rest = after;
     }
-}
-
-const fn is_equal(a: &str, b: &str) -> bool {
-    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
-    while let ([first_a, rest_a @ ..], [first_b, rest_b @ ..]) = (a, b) {
-        if *first_a != *first_b {
-            return false;
-        }
-        (a, b) = (rest_a, rest_b);
-    }
-    a.is_empty() && b.is_empty()
 }

@@ -76,7 +76,7 @@
 //! - Redirects and next pages are followed on the same server only, because headers may contain secrets.
 //!   Redirects are followed for GET and HEAD only.
 //! - HTTP/1.1; TLS 1.2 and 1.3 by rustls with ring. No compression and no cookies.
-//! - With the feature `fake-clock`, a paused clock does not advance during a request. Delays between retries
+//! - With the feature `testing`, a paused clock does not advance during a request. Delays between retries
 //!   take no time in a test. A test with a server that never answers needs the real clock.
 
 mod cache;
@@ -84,7 +84,7 @@ mod error;
 mod lines;
 mod options;
 mod pages;
-#[cfg(feature = "fake-clock")]
+#[cfg(feature = "testing")]
 mod paused_clock;
 mod redact;
 mod request;

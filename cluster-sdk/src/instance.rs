@@ -26,13 +26,13 @@ use crate::{
 /// Context of a start, which the ABI passes as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StartContext {
+    /// Interval of heartbeats. The daemon sets it for plugin processes. The C header reads it as the first key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) heartbeat_ms: Option<u64>,
     pub(crate) topology: String,
     pub(crate) local: LocalNode,
     #[serde(default = "info")]
     pub(crate) log_level: String,
-    /// Interval of heartbeats. The daemon sets it for plugin processes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) heartbeat_ms: Option<u64>,
     /// Run only a diagnosis with this subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) diagnose: Option<DiagnosisContext>,

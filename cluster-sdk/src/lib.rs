@@ -56,10 +56,15 @@
 //! - Do not block the thread for seconds: the daemon ends a plugin process that sends no heartbeats. Move
 //!   such work to `tokio::task::spawn_blocking`.
 //! - Do not install signal handlers.
-//! - [`testing::TestHost`] runs strategies and connectors in tests, optionally with a fake clock (feature
-//!   `fake-clock`).
+//! - `testing::TestHost` (feature `testing`) runs strategies and connectors in tests, optionally with a fake
+//!   clock.
 //!
-//! The module [`host`] is for programs that load plugins. The module [`abi`] describes the binary interface.
+//! The module `host` (feature `host`) is for programs that load plugins. The module [`abi`] describes the binary interface.
+
+#![cfg_attr(
+    not(feature = "host"),
+    allow(dead_code, reason = "only hosts use the other direction of some types")
+)]
 
 pub mod abi;
 mod clock;
@@ -73,6 +78,7 @@ mod duration;
 mod environment;
 mod error_reason;
 mod export;
+#[cfg(feature = "host")]
 pub mod host;
 #[cfg(feature = "http")]
 pub mod http;
@@ -91,6 +97,7 @@ mod runtime;
 mod secret;
 mod strategy;
 mod template;
+#[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(feature = "tls")]
 pub mod tls;

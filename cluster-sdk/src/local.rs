@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use cluster_core::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
+use crate::macros::builders;
+
 /// The local node: the node that the daemon runs next to.
 ///
 /// # Examples
@@ -12,13 +14,14 @@ use serde::{Deserialize, Serialize};
 /// ```
 /// use cluster_sdk::LocalNode;
 ///
-/// let local = LocalNode { name: Some("app@10.0.0.7".parse()?), ..LocalNode::default() };
+/// let local = LocalNode::default().with_name(Some("app@10.0.0.7".parse()?));
 /// assert!(local.present, "until a connector reports that it is down");
 /// assert!(local.attributes.is_empty());
 /// # Ok::<(), cluster_sdk::NameError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct LocalNode {
     /// Name of the cluster.
     pub cluster: String,
@@ -102,6 +105,7 @@ pub struct LocalIdentity {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum LocalReport {
     /// The node is part of the cluster.
     Up(LocalIdentity),
@@ -144,6 +148,25 @@ impl Default for LocalNode {
 }
 
 impl LocalNode {
+    builders! {
+        with_cluster(cluster: String),
+        with_name(name: Option<NodeName>),
+        with_incarnation(incarnation: u64),
+        with_addresses(addresses: Vec<String>),
+        with_attributes(attributes: BTreeMap<String, String>),
+        with_present(present: bool),
+        with_leaving(leaving: bool),
+        with_failure(failure: Option<String>),
+        with_monitored(monitored: bool),
+    }
+
+    /// Returns the node that a strategy must announce now, with its incarnation. Returns `None` while it must
+    /// announce nothing, because the node has no name or is not [present](Self::present).
+    #[must_use]
+    pub fn announcement(&self) -> Option<Node> {
+        Some(self.description().filter(|_| self.present)?.with_incarnation(self.incarnation))
+    }
+
     /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no
     /// name.
     #[must_use]

@@ -31,7 +31,7 @@ macro_rules! export_plugin {
         #[must_use]
         pub fn plugin() -> &'static $crate::abi::PluginEntry {
             $crate::__plugin_statics!($($lists)*);
-            #[unsafe(export_name = concat!("libcluster_plugin_v1__", env!("CARGO_CRATE_NAME")))]
+            #[unsafe(export_name = concat!("libcluster_plugin_v2__", env!("CARGO_CRATE_NAME")))]
             static ENTRY: $crate::abi::PluginEntry = $crate::__plugin_entry!();
             &ENTRY
         }
@@ -109,7 +109,12 @@ macro_rules! __plugin_export {
 #[macro_export]
 macro_rules! __plugin_entry {
     () => {
-        $crate::abi::PluginEntry::new::<Exports>(env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"), &HEADER)
+        $crate::abi::PluginEntry::new::<Exports>(
+            env!("CARGO_PKG_NAME"),
+            env!("CARGO_PKG_VERSION"),
+            env!("CARGO_MANIFEST_DIR"),
+            &HEADER,
+        )
     };
 }
 
@@ -157,3 +162,16 @@ macro_rules! string_option {
         }
     };
 }
+
+/// Defines methods that set one field each, for a type that may grow.
+macro_rules! builders {
+    ($($method:ident($field:ident: $type:ty)),+ $(,)?) => {$(
+        #[doc = concat!("Sets [`", stringify!($field), "`](Self#structfield.", stringify!($field), ").")]
+        #[must_use]
+        pub fn $method(mut self, $field: $type) -> Self {
+            self.$field = $field;
+            self
+        }
+    )+};
+}
+pub(crate) use builders;

@@ -50,7 +50,7 @@
 //! The methods wait for events, for at most [`WAIT_MAX`]. Their errors contain the last status and the log.
 //! They block the thread: run a mock server on another thread, or use a multi-threaded runtime.
 //!
-//! With `TestOptions::with_fake_clock` (feature `fake-clock`), tests of intervals, delays and deadlines take
+//! With `TestOptions::with_fake_clock`, tests of intervals, delays and deadlines take
 //! no time.
 
 mod options;
@@ -66,7 +66,6 @@ pub use self::{
     options::TestOptions,
     recorder::{LogLine, WaitError},
 };
-#[cfg(feature = "fake-clock")]
 use crate::clock::{AdvanceResult, ClockControl};
 use crate::{
     Connector, Discover, LocalNode, LocalReport, Operation, Registry, StopReason, Strategy,
@@ -78,12 +77,10 @@ use crate::{
 /// Timeout of each method that waits, in real time. It is long enough for a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Timeout of each method that waits, in the time of a fake clock.
-#[cfg(feature = "fake-clock")]
 pub const FAKE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Deadline for the end of an instance.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 
-#[cfg(feature = "fake-clock")]
 const STUCK: &str = "the thread of the instance is blocked";
 
 /// Host for one instance. The instance is stopped when the host is dropped.
@@ -130,19 +127,12 @@ pub struct TestHost {
     running: RunningInstance,
     recorder: Arc<Recorder>,
     next_op: std::sync::atomic::AtomicU64,
-    #[cfg(feature = "fake-clock")]
     clock_control: Option<ClockControl>,
 }
 
 impl TestHost {
     fn new(running: RunningInstance, recorder: Arc<Recorder>) -> Self {
-        Self {
-            running,
-            recorder,
-            next_op: std::sync::atomic::AtomicU64::new(1),
-            #[cfg(feature = "fake-clock")]
-            clock_control: None,
-        }
+        Self { running, recorder, next_op: std::sync::atomic::AtomicU64::new(1), clock_control: None }
     }
 
     /// Starts a [`Strategy`] with the default [`TestOptions`].
@@ -377,7 +367,6 @@ impl TestHost {
     ///
     /// # Errors
     /// [`WaitError`] if the instance ends before, or its thread is blocked.
-    #[cfg(feature = "fake-clock")]
     pub fn run_for(&self, duration: Duration) -> Result<(), WaitError> {
         let Some(clock_control) = &self.clock_control else {
             return Err(self
@@ -399,14 +388,12 @@ impl TestHost {
     }
 
     /// Returns the time that has passed by the fake clock.
-    #[cfg(feature = "fake-clock")]
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.clock_control.as_ref().map(ClockControl::elapsed).unwrap_or_default()
     }
 
     fn wait<T>(&self, what: &str, found: impl FnMut(&mut Events) -> Option<T>) -> Result<T, WaitError> {
-        #[cfg(feature = "fake-clock")]
         if let Some(clock_control) = &self.clock_control {
             return self.wait_with_fake_clock(clock_control, what, found);
         }
@@ -414,7 +401,6 @@ impl TestHost {
     }
 
     /// Advances the clock until the condition is true.
-    #[cfg(feature = "fake-clock")]
     fn wait_with_fake_clock<T>(
         &self,
         clock_control: &ClockControl,
@@ -442,7 +428,6 @@ impl Drop for TestHost {
     fn drop(&mut self) {
         if self.has_exited().is_none() {
             self.request_stop(StopReason::Restart, Duration::ZERO);
-            #[cfg(feature = "fake-clock")]
             if let Some(clock_control) = &self.clock_control {
                 // The instance reports its end in the next step.
                 clock_control.advance(clock_control.now() + STOP_WITHIN, STOP_WITHIN);

@@ -1,4 +1,4 @@
-//! Compares `include/libcluster_plugin.h` with `golden/abi-v1.txt`: a C compiler checks all codes, fields and
+//! Compares `include/libcluster_plugin.h` with `golden/abi-v2.txt`: a C compiler checks all codes, fields and
 //! functions.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test's helpers may fail the test")]
@@ -15,7 +15,7 @@ use cluster_sdk::{
     },
 };
 
-const GOLDEN: &str = include_str!("golden/abi-v1.txt");
+const GOLDEN: &str = include_str!("golden/abi-v2.txt");
 
 /// Returns the lines below a title in the golden file.
 fn section(title: &str) -> Vec<(&'static str, &'static str)> {

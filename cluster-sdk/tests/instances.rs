@@ -112,7 +112,9 @@ impl Strategy for Scripted {
                 }
                 Step::LeaveMessage => {
                     let removals = [Node::try_new("a@h")?].into_iter().collect();
-                    ctx.apply(Changes { removals, ..Changes::default() })?;
+                    let mut changes = Changes::default();
+                    changes.removals = removals;
+                    ctx.apply(changes)?;
                 }
                 Step::AwaitLocal => {
                     ctx.local_changed().await;
@@ -237,7 +239,7 @@ fn log_lines_have_level_module_and_fields() {
     for (level, lines) in
         [(LevelFilter::TRACE, 5), (LevelFilter::INFO, 3), (LevelFilter::ERROR, 1), (LevelFilter::OFF, 0)]
     {
-        let setting = TestOptions { log_level: level, ..TestOptions::default() };
+        let setting = TestOptions::default().with_log_level(level);
         let host = setting.strategy::<Scripted>(json!({ "steps": ["log"] })).unwrap();
         host.exit().unwrap();
         let logs = host.logs();
@@ -292,14 +294,14 @@ fn counters_are_sent_without_other_reports() {
 fn strategy_receives_changes_of_the_local_node() {
     let host = start(&json!(["log", "await_local", "wait"]));
     host.wait_for_log("fields").unwrap();
-    let local = LocalNode { addresses: vec!["10.0.0.1:1".to_owned()], ..TestOptions::default().local };
+    let local = TestOptions::default().local.with_addresses(vec!["10.0.0.1:1".to_owned()]);
     host.update(&local);
     host.wait_for_status(|status| status.reason == Some(r#"["10.0.0.1:1"]"#.into())).unwrap();
 }
 
 #[test]
 fn rejected_report_is_an_error() {
-    let setting = TestOptions { members_max: 1, ..TestOptions::default() };
+    let setting = TestOptions::default().with_members_max(1);
     let steps = json!({ "steps": [{ "report": ["a@h"] }, { "report": ["a@h", "b@h"] }] });
     let host = setting.strategy::<Scripted>(steps).unwrap();
     let exit = host.exit().unwrap();

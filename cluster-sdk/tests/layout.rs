@@ -1,4 +1,4 @@
-//! Compares the ABI with `golden/abi-v1.txt`.
+//! Compares the ABI with `golden/abi-v2.txt`.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,9 +22,9 @@ use cluster_sdk::abi::{
     table::{Bytes, CODES, Code, HostCtx, Instance, RawReason, Sink, StartArgs},
 };
 
-const GOLDEN: &str = "tests/golden/abi-v1.txt";
-/// ABI of version 1.0, which never changes after the release.
-const FROZEN: &str = include_str!("golden/abi-v1.0.txt");
+const GOLDEN: &str = "tests/golden/abi-v2.txt";
+/// ABI of version 2.0, which never changes.
+const FROZEN: &str = include_str!("golden/abi-v2.0.txt");
 const HOW: &str = "\
 The ABI has changed. If you added functions at the end of a table, or codes, raise ABI_MINOR in handshake.rs, and run
     UPDATE_GOLDEN=1 cargo test -p cluster-sdk --test layout
@@ -83,7 +83,7 @@ fn abi_matches_the_golden_file() {
 
 /// Types have the same layout, functions the same place, and codes the same value.
 #[test]
-fn plugins_of_version_1_0_still_work() {
+fn plugins_of_version_2_0_still_work() {
     if let Some(broken) = breaks(FROZEN, &dump()) {
         panic!("{broken}\n{HOW}");
     }
@@ -113,7 +113,7 @@ fn breaking_changes_are_detected() {
         ("    MALFORMED = 3\n", "    MALFORMED = 30\n"),
         ("    availability: ", "    available: "),
         ("struct Sink", "struct Drain"),
-        ("libcluster_plugin_v1__", "libcluster_plugin_v2__"),
+        ("libcluster_plugin_v2__", "libcluster_plugin_v3__"),
     ] {
         assert!(changed(from, to).is_some(), "{from:?} -> {to:?}");
     }

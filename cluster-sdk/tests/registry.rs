@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    LocalNode, Node, Registry, Report, Result, StopReason, View,
+    Node, Registry, Report, Result, StopReason, View,
     anyhow::bail,
     schemars::JsonSchema,
     serde::Deserialize,
@@ -184,7 +184,7 @@ fn only_a_node_that_leaves_is_withdrawn() {
 #[test]
 fn a_node_that_is_not_part_of_the_cluster_writes_nothing() {
     let mut options = TestOptions::with_fake_clock();
-    options.local = LocalNode { present: false, ..options.local };
+    options.local = options.local.with_present(false);
     let host = start("absent", &options);
     assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
     host.run_for(Duration::from_secs(60)).unwrap();

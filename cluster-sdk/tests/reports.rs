@@ -80,8 +80,10 @@ proptest! {
         let (host, context) = start(1);
         let part: Option<Arc<str>> = part.map(Into::into);
         let completeness = if complete { Completeness::Complete } else { Completeness::Partial };
-        let view = View { part: part.clone(), completeness, ttl, nodes: list(&upserts) };
-        let changes = Changes { part, ttl, upserts: list(&upserts), removals: list(&removals) };
+        let (mut view, mut changes) = (View::partial([]), Changes::default());
+        (view.part, view.completeness, view.ttl, view.nodes) = (part.clone(), completeness, ttl, list(&upserts));
+        (changes.part, changes.ttl, changes.upserts) = (part, ttl, list(&upserts));
+        (changes.removals, changes.silent) = (list(&removals), list(&upserts[..upserts.len() / 2]));
         context.report(view.clone()).unwrap();
         context.apply(changes.clone()).unwrap();
         prop_assert_eq!(host.next_report().unwrap(), Report::Reset(view));
@@ -98,12 +100,8 @@ fn concurrent_reports_do_not_mix() {
             let context = context.clone();
             scope.spawn(move || {
                 for _ in 0..20 {
-                    let view = View {
-                        part: None,
-                        completeness: Completeness::Complete,
-                        ttl: None,
-                        nodes: nodes.clone(),
-                    };
+                    let mut view = View::complete([]);
+                    view.nodes = nodes.clone();
                     context.report(view).unwrap();
                 }
             });
@@ -131,7 +129,8 @@ fn context_does_nothing_after_the_end() {
 fn reports_are_not_encoded_again() {
     let (host, context) = start(5);
     let nodes = list(&vec![30; 10_000]);
-    let view = View { part: None, completeness: Completeness::Complete, ttl: None, nodes };
+    let mut view = View::complete([]);
+    view.nodes = nodes;
     let before = ALLOCATIONS.get();
     context.report(view).unwrap();
     let allocations = ALLOCATIONS.get() - before;
@@ -193,7 +192,9 @@ fn nodes_with_one_name_degrade_the_topology() {
     ctx.denied("the token has expired");
     assert_eq!(status(), "denied: the token has expired; 2 nodes use the name a@h");
     let removals = nodes("a@h").into_iter().collect();
-    ctx.apply(Changes { part: Some("east".into()), removals, ..Changes::default() }).unwrap();
+    let mut changes = Changes::default();
+    (changes.part, changes.removals) = (Some("east".into()), removals);
+    ctx.apply(changes).unwrap();
     assert_eq!(status(), "denied: the token has expired");
 
     ctx.report(View::complete(nodes("a@h b@h c@h d@h e@h a@h b@h c@h d@h e@h")).of_part("east")).unwrap();

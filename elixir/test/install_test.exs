@@ -3,10 +3,18 @@ defmodule InstallTest do
   use ExUnit.Case
 
   @compile {:no_warn_undefined, [:public_key, :ssl]}
-  @platforms ~w(x86_64-linux aarch64-linux x86_64-macos aarch64-macos)
+  @platforms ~w(x86_64-linux aarch64-linux x86_64-macos aarch64-macos x86_64-linux-dynamic aarch64-linux-dynamic)
   @version to_string(Application.spec(:cluster_host, :vsn))
   @native hd(String.split("#{:erlang.system_info(:system_architecture)}", "-")) <> "-linux"
   @variables ~w(http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY HEX_CACERTS_PATH SSL_CERT_FILE)
+  @project """
+  defmodule Shop.MixProject do
+    use Mix.Project
+    def project do
+      [app: :shop, version: "1.0.0", deps: [{:cluster_host, path: "../package"}], releases: [shop: [include_erts: false]]]
+    end
+  end
+  """
 
   setup do
     root = Path.join(System.tmp_dir!(), "install-#{System.unique_integer([:positive])}")
@@ -29,15 +37,7 @@ defmodule InstallTest do
   end
 
   test "mix release contains the downloaded program, and runs without the server", %{root: root} do
-    write("#{root}/shop/mix.exs", """
-    defmodule Shop.MixProject do
-      use Mix.Project
-      def project do
-        [app: :shop, version: "1.0.0", deps: [{:cluster_host, path: "../package"}], releases: [shop: [include_erts: false]]]
-      end
-    end
-    """)
-
+    write("#{root}/shop/mix.exs", @project)
     mirror = "http://127.0.0.1:#{serve(:mirror, &send_file(:gen_tcp, &1, root))}"
     release = &run(root, "shop", ~w(mix release --quiet), CLUSTER_HOST_MIRROR: &1)
     assert {output, 1} = release.("#{mirror}/missing")
@@ -53,6 +53,37 @@ defmodule InstallTest do
     command = ["#{root}/release/bin/shop", "eval", code]
     assert {output, 0} = run(root, ".", command, ELIXIR_ERL_OPTIONS: "-name release@127.0.0.1")
     assert output =~ ~s(:"release@127.0.0.1")
+  end
+
+  @tag :dynamic
+  test "mix release carries a plugin in priv/", %{root: root} do
+    write("#{root}/shop/mix.exs", @project)
+    write("#{root}/machines", "db@127.0.0.9")
+    File.mkdir_p!("#{root}/shop/priv/plugins")
+    source = System.fetch_env!("GUIDE_SOURCE")
+    files = ["#{source}/examples/strategy-c/machines.c", "-o", "priv/plugins/libstrategy_c.so"]
+
+    assert {_, 0} =
+             run(root, "shop", ~w(cc -fPIC -shared -pthread -I#{source}/cluster-sdk/include) ++ files, [])
+
+    env = [CLUSTER_HOST_MIRROR: "#{root}/assets", CLUSTER_HOST_LINKING: "dynamic"]
+    assert {_, 0} = run(root, "shop", ~w(mix release --quiet), env)
+    File.rename!("#{root}/shop/_build/dev/rel/shop", "#{root}/release")
+    Enum.each(~w(shop package assets), &File.rm_rf!("#{root}/#{&1}"))
+
+    assert File.read!("#{root}/release/lib/cluster_host-#{@version}/priv/cluster-host") =~
+             "#{@native}-dynamic"
+
+    code = """
+    hall = [strategy: :machines, config: [file: "#{root}/machines"], connect: :none]
+    directory = Application.app_dir(:shop, "priv/plugins")
+    {:ok, _} = ClusterHost.start_link(topologies: [hall: hall], plugin_directory: directory)
+    IO.inspect(Enum.map(ClusterHost.members(), & &1.name))
+    """
+
+    command = ["#{root}/release/bin/shop", "eval", code]
+    assert {output, 0} = run(root, ".", command, ELIXIR_ERL_OPTIONS: "-name carrier@127.0.0.1")
+    assert output =~ ~s(:"db@127.0.0.9")
   end
 
   @tag :rebar3
@@ -138,6 +169,10 @@ defmodule InstallTest do
 
     assert installed(root) =~ "aarch64-macos"
 
+    dynamic = [CLUSTER_HOST_MIRROR: "#{root}/assets", CLUSTER_HOST_LINKING: "dynamic"]
+    assert install(root, [CLUSTER_HOST_PLATFORM: "x86_64-macos"] ++ dynamic) == {"", 0}
+    assert installed(root) =~ "x86_64-macos\n"
+
     File.write!("#{root}/own", "own program")
     assert install(root, CLUSTER_HOST_PROGRAM: "#{root}/own") == {"", 0}
     assert installed(root) == "own program"
@@ -147,6 +182,7 @@ defmodule InstallTest do
 
     for {env, text} <- [
           {[CLUSTER_HOST_PLATFORM: "arm-linux"], ~s(no program for "arm-linux"; use aarch64-linux, )},
+          {[CLUSTER_HOST_LINKING: "shared"], ~s(CLUSTER_HOST_LINKING: "shared" is not valid; use static or)},
           {[CLUSTER_HOST_MIRROR: "assets"], ~r/CLUSTER_HOST_MIRROR: .* use an absolute path/}
         ] do
       assert {output, 1} = install(root, env)

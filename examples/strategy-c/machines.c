@@ -1,18 +1,18 @@
 // Strategy `machines`: its nodes are the words in a file, which is read every second.
-#include "libcluster_plugin.h"
-
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include "libcluster_plugin.h"
 
 typedef struct {
     const libcluster_host *host;
     const void *ctx;
     char path[4096];
     pthread_t thread;
+    uint64_t heartbeat_ms;
     atomic_int is_stopped, has_ended;
 } instance;
 
@@ -50,9 +50,10 @@ static void report(instance *self) {
 
 static void *run(void *arg) {
     instance *self = arg;
-    for (int tick = 0; !self->is_stopped; tick++) {
-        if (tick % 20 == 0) report(self);
-        nanosleep(&(struct timespec){0, 50000000}, NULL);
+    for (uint64_t ms = 0; !self->is_stopped; ms += 25) {
+        if (self->heartbeat_ms != 0 && ms % self->heartbeat_ms < 25) self->host->heartbeat(self->ctx);
+        if (ms % 1000 == 0) report(self);
+        nanosleep(&(struct timespec){0, 25000000}, NULL);
     }
     self->host->exited(self->ctx, LIBCLUSTER_STOPPED, libcluster_reason_of("", ""));
     self->has_ended = 1;
@@ -75,7 +76,7 @@ static uint32_t validate(uint32_t kind, libcluster_bytes name, libcluster_bytes 
 static uint32_t start(const libcluster_start *args, const void **out, libcluster_sink sink) {
     instance *self = calloc(1, sizeof *self);
     if (self == NULL) return LIBCLUSTER_EXHAUSTED;
-    self->host = args->host, self->ctx = args->host_ctx, *out = self;
+    self->host = args->host, self->ctx = args->host_ctx, self->heartbeat_ms = libcluster_heartbeat_ms(args->context), *out = self;
     int is_valid = parse(args->config, self->path);
     if (is_valid && pthread_create(&self->thread, NULL, run, self) == 0) return LIBCLUSTER_OK;
     free(self);
@@ -86,14 +87,13 @@ static uint32_t start(const libcluster_start *args, const void **out, libcluster
 static void stop(const void *it, uint32_t reason, uint64_t deadline_ms) { ((instance *)it)->is_stopped = 1; }
 
 static uint32_t destroy(const void *it) {
-    instance *self = (instance *)it;
-    if (!self->has_ended) return LIBCLUSTER_BUSY;
-    pthread_join(self->thread, NULL);
-    free(self);
+    if (!((instance *)it)->has_ended) return LIBCLUSTER_BUSY;
+    pthread_join(((instance *)it)->thread, NULL);
+    free((instance *)it);
     return LIBCLUSTER_OK;
 }
 
 static const libcluster_table TABLE = {LIBCLUSTER_DEFAULTS,  .describe = describe, .validate = validate,
                                        .start = start,       .stop = stop,         .destroy = destroy};
-LIBCLUSTER_EXPORT const libcluster_entry libcluster_plugin_v1__strategy_c = {
+LIBCLUSTER_EXPORT const libcluster_entry libcluster_plugin_v2__strategy_c = {
     LIBCLUSTER_HANDSHAKE("strategy-c", "0.1.0", "s:machines"), &TABLE};

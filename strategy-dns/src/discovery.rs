@@ -61,12 +61,13 @@ impl Discovery {
         // Several records can lead to one node: a pod has an SRV record for each of its ports.
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
         nodes.dedup_by(|a, b| a.name() == b.name());
-        let view = if lookup.has_failed() || lookup.is_partial {
+        let mut view = if lookup.has_failed() || lookup.is_partial {
             View::partial(nodes)
         } else {
             View::complete(nodes)
         };
-        self.views.push(View { part: part.map(Arc::from), ..view });
+        view.part = part.map(Arc::from);
+        self.views.push(view);
     }
 
     /// Returns the result. If all lookups failed, there is no list.

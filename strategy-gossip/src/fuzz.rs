@@ -85,8 +85,7 @@ fn datagrams(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
 fn start(protection: Protection) -> (Protocol, Now) {
     let now = Now { wall: SystemTime::UNIX_EPOCH + START, ..runtime::now() };
     let mut protocol = Protocol::new(&Config::default(), 1, now);
-    let local =
-        LocalNode { cluster: "shop".to_owned(), name: "me@10.0.0.1".parse().ok(), ..LocalNode::default() };
+    let local = LocalNode::default().with_cluster("shop".to_owned()).with_name("me@10.0.0.1".parse().ok());
     protocol.set_local(local, now.instant);
     protocol.set_protection(protection, now.instant);
     (protocol, now)

@@ -153,7 +153,7 @@ impl Protocol {
         }
         self.local = local;
         let record = if self.local.present { record(&self.local) } else { Ok(None) };
-        let bare = || LocalNode { addresses: Vec::new(), attributes: BTreeMap::new(), ..self.local.clone() };
+        let bare = || self.local.clone().with_addresses(Vec::new()).with_attributes(BTreeMap::new());
         self.record = record.clone().unwrap_or_else(|_too_large| bare().description());
         record.map(drop)
     }
@@ -224,7 +224,7 @@ impl Protocol {
             return received;
         }
         if *content == Content::Listening {
-            return Received::Unproven;
+            return self.handle_listener(now.instant);
         }
         if self.local.name.as_ref() == Some(sender) {
             let is_other = incarnation.is_some_and(|other| other != self.local.incarnation);
@@ -241,6 +241,19 @@ impl Protocol {
             return Received::NotAllowed;
         }
         self.handle_content(now.instant, source, &opened.message)
+    }
+
+    /// Handles a daemon without a node, which would have to wait for rare heartbeats. With authentication, the
+    /// challenge is a heartbeat.
+    fn handle_listener(&mut self, now: Instant) -> Received {
+        if self.is_authenticated() {
+            return Received::Unproven;
+        }
+        // The random delay also limits the effect of a flood.
+        if self.is_announced() && self.is_rare() && !self.schedule.is_requested() {
+            self.schedule.request(now + self.peers.interval(false).mul_f64(self.random.f64() / 2.0));
+        }
+        Received::Probe
     }
 
     /// Fails if an authenticated message may be a recording.
@@ -428,8 +441,8 @@ impl Protocol {
             transmits.extend(self.heartbeat_with_header(Recipients::Daemon(to), header));
         }
         if !self.is_announced() {
-            // Heartbeats can be rare. This datagram makes each daemon send a challenge, with its heartbeat.
-            if self.is_authenticated()
+            // Heartbeats can be rare. This datagram makes each daemon send one.
+            if self.protection.is_some()
                 && !self.has_seeds
                 && !std::mem::replace(&mut self.has_sent_listening, true)
             {

@@ -76,15 +76,15 @@ mod tests {
 
     fn local(attribute_bytes: usize) -> LocalNode {
         let name: NodeName = "app@10.0.0.7".parse().unwrap();
-        LocalNode {
-            cluster: "blue".to_owned(),
-            name: Some(name),
-            addresses: vec!["10.0.0.7:9000".to_owned()],
-            attributes: [("zone", "eu-1".to_owned()), ("notes", "x".repeat(attribute_bytes))]
-                .map(|(key, value)| (key.to_owned(), value))
-                .into(),
-            ..LocalNode::default()
-        }
+        LocalNode::default()
+            .with_cluster("blue".to_owned())
+            .with_name(Some(name))
+            .with_addresses(vec!["10.0.0.7:9000".to_owned()])
+            .with_attributes(
+                [("zone", "eu-1".to_owned()), ("notes", "x".repeat(attribute_bytes))]
+                    .map(|(key, value)| (key.to_owned(), value))
+                    .into(),
+            )
     }
 
     #[test]

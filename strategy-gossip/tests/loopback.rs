@@ -63,12 +63,12 @@ impl Net {
     }
 
     fn start(&self, local: LocalNode) -> TestHost {
-        let options = TestOptions { local, ..TestOptions::default() };
+        let options = TestOptions::default().with_local(local);
         options.strategy::<Gossip>(json!(self.config)).unwrap()
     }
 
     fn start_authenticated(&self, local: LocalNode) -> TestHost {
-        let options = TestOptions { local, ..TestOptions::default() };
+        let options = TestOptions::default().with_local(local);
         options.strategy::<AuthenticatedGossip>(json!(self.config)).unwrap()
     }
 
@@ -91,14 +91,12 @@ impl Net {
 }
 
 fn node(name: &str, incarnation: u64) -> LocalNode {
-    LocalNode {
-        cluster: "blue".to_owned(),
-        name: Some(name.parse().unwrap()),
-        incarnation,
-        addresses: vec!["127.0.0.1:9000".to_owned()],
-        attributes: BTreeMap::from([("zone".to_owned(), "eu-1".to_owned())]),
-        ..LocalNode::default()
-    }
+    LocalNode::default()
+        .with_cluster("blue".to_owned())
+        .with_name(Some(name.parse().unwrap()))
+        .with_incarnation(incarnation)
+        .with_addresses(vec!["127.0.0.1:9000".to_owned()])
+        .with_attributes(BTreeMap::from([("zone".to_owned(), "eu-1".to_owned())]))
 }
 
 fn changes(report: &Report) -> Changes {
@@ -306,7 +304,7 @@ fn nodes_with_another_secret_or_cluster_are_counted_and_ignored() {
     let own = net.start(node("own@127.0.0.1", 1));
     counts(&own, "datagrams_own", 1);
     let _other_secret = net.with("secret", json!("other")).start(node("secret@127.0.0.1", 1));
-    let _other_cluster = net.start(LocalNode { cluster: "green".to_owned(), ..node("green@127.0.0.1", 1) });
+    let _other_cluster = net.start(node("green@127.0.0.1", 1).with_cluster("green".to_owned()));
     net.send(&fixture("gossip/real-secret-somepassword-1.bin"));
     wait_for_node(&own, "a@127.0.0.1");
     counts(&own, "datagrams_unreadable", 1);
@@ -371,7 +369,7 @@ fn nodes_find_each_other_during_a_flood_of_junk() {
 #[test]
 fn a_node_without_a_name_only_receives() {
     let net = Net::new(7);
-    let observer = net.start(LocalNode { name: None, ..node("late@127.0.0.1", 1) });
+    let observer = net.start(node("late@127.0.0.1", 1).with_name(None));
     observer.wait_for_log("the local node has no name: gossip only receives").unwrap();
     let other = net.frequent().start(node("other@127.0.0.1", 1));
     wait_for_node(&observer, "other@127.0.0.1");
@@ -385,7 +383,7 @@ fn a_node_without_a_name_only_receives() {
 #[test]
 fn a_node_that_is_not_present_only_receives() {
     let net = Net::new(13);
-    let away = || LocalNode { present: false, ..node("a@127.0.0.1", 1) };
+    let away = || node("a@127.0.0.1", 1).with_present(false);
     let host = net.start(away());
     host.wait_for_log("the local node is not part of the cluster: gossip only receives").unwrap();
     let other = net.frequent().start(node("other@127.0.0.1", 1));

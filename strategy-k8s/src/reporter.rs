@@ -140,8 +140,10 @@ impl<H: ReportSink> Reporter<H> {
             state.watchers.values().partition(|watcher| watcher.is_listed);
         let unlisted = unlisted.into_iter().map(|watcher| (watcher, View::partial([])));
         let listed = listed.into_iter().map(|watcher| (watcher, state.table.view(&watcher.scope)));
-        let views =
-            unlisted.chain(listed).map(|(watcher, view)| View { part: state.part(&watcher.scope), ..view });
+        let views = unlisted.chain(listed).map(|(watcher, mut view)| {
+            view.part = state.part(&watcher.scope);
+            view
+        });
         // A rejected namespace does not stop the others.
         let errors: Vec<ReportError> = views.filter_map(|view| self.sink.report(view).err()).collect();
         state.refused = errors.into_iter().next();
@@ -161,15 +163,15 @@ impl<H: ReportSink> Reporter<H> {
             self.report_left(state, left);
             return self.report_all(state);
         }
-        let upserts = state.table.nodes(&changed).into_iter().collect();
+        let mut changes = Changes::default().with_upserts(state.table.nodes(&changed));
+        changes.part = part;
         self.report_left(state, left);
-        self.apply(state, Changes { part, upserts, ..Changes::default() });
+        self.apply(state, changes);
     }
 
     /// Reports nodes that no namespace has any more. The report has no part, so that they leave all parts.
     fn report_left(&self, state: &mut State, left: Vec<NodeName>) {
-        let removals = left.into_iter().map(Node::new).collect();
-        self.apply(state, Changes { removals, ..Changes::default() });
+        self.apply(state, Changes::default().with_removals(left.into_iter().map(Node::new)));
     }
 
     fn apply(&self, state: &mut State, changes: Changes) {

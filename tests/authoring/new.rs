@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::Write as _,
+    io::Write,
     net::TcpListener,
     path::{Path, PathBuf},
 };
@@ -32,7 +32,17 @@ impl Crate {
         run(&path, "cargo", &["test"]);
         run(&path, "cargo", &["clippy", "--all-targets", "--", "--deny", "warnings"]);
         run(&path, "cargo", &["fmt", "--check"]);
-        run(&path, "cargo", &["build"]);
+        let (code, _, errors) = outcome(&command(&path, "cargo").arg("build").output().unwrap());
+        assert!(code == Some(0) && !errors.contains("warning"), "{errors}");
+        let test = printed.lines().find(|line| line.contains("plugins test")).unwrap();
+        let registry = TcpListener::bind("127.0.0.1:0").unwrap();
+        let test = test.replace("127.0.0.1:7000", &registry.local_addr().unwrap().to_string());
+        // The watching strategy needs a source, which lists no node.
+        std::thread::spawn(move || {
+            let streams = registry.incoming().map_while(Result::ok);
+            streams.filter(|mut stream| Write::write_all(&mut stream, b"=\n").is_ok()).collect::<Vec<_>>()
+        });
+        run(&path, "sh", &["-c", &test]);
         let name = path.file_name().unwrap().to_str().unwrap();
         let file = format!("lib{}.so", name.replace('-', "_"));
         let plugins = Plugins::with(&[FAULTY]);

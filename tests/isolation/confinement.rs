@@ -45,7 +45,7 @@ memory_mib_max = 100
     assert_eq!(target("0"), "/dev/null");
     assert!(target("1").starts_with("pipe:") && target("1") == target("2"), "{descriptors:?}");
     assert!(target("3").starts_with("socket:"), "{descriptors:?}");
-    assert_eq!(descriptors.iter().filter(|line| line.contains("libplugin_faulty.so")).count(), 1);
+    assert_eq!(descriptors.iter().filter(|line| line.contains("memfd:cluster-host-plugin")).count(), 1);
     let others = descriptors.iter().filter(|line| !line.contains("anon_inode:") && !line.contains("socket:"));
     // Standard streams, the plugin file, and the directory that lists the descriptors.
     assert_eq!(others.count(), 5, "{descriptors:?}");
@@ -66,7 +66,7 @@ memory_mib_max = 100
 }
 
 /// Whether the kernel supports Landlock.
-fn has_landlock() -> bool {
+pub(super) fn has_landlock() -> bool {
     let rules = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     rules.handle_access(AccessFs::from_all(ABI::V1)).and_then(Ruleset::create).is_ok()
 }

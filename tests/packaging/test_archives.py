@@ -80,6 +80,12 @@ class Archives(Lab):
         result = subprocess.run([*program, "plugins", "--plugins=/plugins"], capture_output=True, text=True)
         self.assertIn("is linked statically, and cannot load plugin files", result.stdout + result.stderr)
 
+    def test_the_dynamic_bundle_loads_plugin_files(self):
+        plugins = self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "lib/cluster-host/plugins"
+        program = self.unpack(f"cluster-host-bundle-*-{NATIVE}-linux-dynamic") / "cluster-host"
+        config = '{ hosts = ["a@127.0.0.1"] }'
+        subprocess.run([program, "plugins", "test", plugins / "libstrategy_epmd.so", "epmd", "--config", config], check=True)
+
     def static_root(self, arch):
         """Returns a root with the static program and /etc, and the command that runs the program there."""
         root = self.directory / arch

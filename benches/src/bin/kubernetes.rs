@@ -352,7 +352,7 @@ impl Lab {
             "kubernetes_service_account_path": self.account.path(),
         });
         self.server.forget_requests();
-        let setting = TestOptions { log_level: LevelFilter::ERROR, ..TestOptions::default() };
+        let setting = TestOptions::default().with_log_level(LevelFilter::ERROR);
         let host = setting.strategy::<strategy_k8s::Kubernetes>(config)?;
         let Report::Reset(view) = host.next_report()? else {
             return Err("the first report is not a complete list".into());

@@ -13,12 +13,12 @@ use super::{
     },
 };
 use crate::{
+    health::Health,
     member::MemberTopology,
     name::NodeName,
     node::Node,
     queue::Queue,
     reason::Reason,
-    status::Health,
     time::{Now, later},
 };
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
-use crate::{backoff::Backoff, name::NodeName, node::Node, reason::Reason, status::Health};
+use crate::{backoff::Backoff, health::Health, name::NodeName, node::Node, reason::Reason};
 
 /// Number of connections of a connector from which on further unmanaged ones are ignored. It limits the
 /// memory that a faulty plugin can take.

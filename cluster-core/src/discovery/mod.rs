@@ -17,10 +17,7 @@ mod reported_node;
 mod topology;
 
 pub use self::{
-    prune::PrunePolicy,
-    report::{PARTS_MAX, ReportRefused},
-    reported_node::FORGET_AFTER,
-    topology::TopologySpec,
+    prune::PrunePolicy, report::ReportRefused, reported_node::FORGET_AFTER, topology::TopologySpec,
 };
 pub(crate) use self::{
     reported_node::{Absence, ReportedNode, Status},

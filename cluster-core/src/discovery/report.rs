@@ -9,16 +9,13 @@ use super::{
 };
 use crate::{
     connections::Recovery,
+    health::Health,
     name::{NodeName, TopologyName},
     node::{Node, NodeError, NodeRef},
     reason::Reason,
-    status::Health,
     time::Now,
-    view::{Changes, Completeness, NodeList, Report, View},
+    view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
 };
-
-/// Maximum number of parts of a source, such as namespaces or DNS names. Each node has one bit for each part.
-pub const PARTS_MAX: usize = 64;
 
 /// Why a report was refused. The membership is unchanged, and the topology is degraded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -159,7 +156,7 @@ impl Topology {
         }
     }
 
-    /// Handles changes. If a node is in both lists, the upsert takes precedence over the removal.
+    /// Handles changes. If a node is in several lists, the upsert takes precedence, and then the removal.
     fn handle_changes(
         &mut self,
         changes: &Changes,
@@ -174,6 +171,7 @@ impl Topology {
         let mut upserts = upserts.collect::<Result<Vec<_>, _>>()?;
         let removals = changes.removals.iter().map(|record| record.to_node());
         let removals = removals.collect::<Result<Vec<_>, _>>()?;
+        let silent = changes.silent.iter().map(|record| record.to_node()).collect::<Result<Vec<_>, _>>()?;
         let index = self.part_index(changes.part.as_ref())?;
         if changes.part.is_some() || !upserts.is_empty() {
             self.add_part(index, changes.part.clone(), now);
@@ -192,6 +190,10 @@ impl Topology {
             if !is_present && !is_earlier && self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));
             }
+        }
+        let is_absent = |name: &NodeName| upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_err();
+        for node in silent.iter().filter(|node| is_absent(node.name())) {
+            accepted.changes.extend(self.silence(node, now));
         }
         if !upserts.is_empty() {
             self.set_ttl(changes.ttl, now.instant);

@@ -56,7 +56,7 @@ pub(crate) enum Absence {
     Silent,
     /// The daemon has restarted, and the source has not answered yet.
     Restored,
-    /// The configuration of the source has changed, and the source has not answered yet.
+    /// The configuration of the source has changed, or its strategy has restarted, and the node was not reported since.
     Replaced,
 }
 
@@ -77,7 +77,7 @@ impl Absence {
             Self::Missing { others_since: None } => "the answers of its strategy are empty",
             Self::Silent => "no heartbeats arrive from it",
             Self::Restored => "its strategy has not reported it since the daemon restarted",
-            Self::Replaced => "its strategy has not reported it since the configuration changed",
+            Self::Replaced => "its strategy has not reported it since the strategy started again",
         };
         let stays = match self {
             _ if is_planned => "",

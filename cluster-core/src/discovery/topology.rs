@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{
     connections::{ConnectorId, Recovery},
+    health::Health,
     name::{NodeName, TopologyName},
     node::{Node, Readiness},
     queue::Queue,
     reason::{Reason, ReasonCode},
-    status::Health,
     time::{Now, later},
 };
 
@@ -24,6 +24,9 @@ use crate::{
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of searches in a long time to live.
 const SEARCHES_PER_TTL: u32 = 30;
+/// Time in which a strategy without a time to live must report the nodes that it inherits at its start. It cannot
+/// report them as silent, because it does not know them.
+const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(30);
 /// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait
 /// for `dials_max` or for its connector. After a longer wait, the address may belong to another node.
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -172,8 +175,9 @@ impl Topology {
         }
     }
 
-    pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>) {
+    pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>, now: Instant) {
         self.health = (health, reason);
+        self.expiry_due = self.expiry_due.or_else(|| self.next_search(now));
         self.has_answered |= health == Health::Running;
     }
 
@@ -222,12 +226,22 @@ impl Topology {
 
     /// Returns when a node is silent unless it is reported again.
     pub(crate) fn expires_at(&self, node: &ReportedNode) -> Option<Instant> {
-        let is_awaited = matches!(
-            node.status,
-            Status::Confirmed | Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. }
-        );
+        let ttl = match node.status {
+            Status::Confirmed => self.ttl,
+            Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. } => {
+                self.inherited_ttl()
+            }
+            Status::Unconfirmed { .. } => None,
+        };
         let since = self.reported_at(node).max(self.listening_since.unwrap_or(node.reported_at));
-        self.ttl.filter(|_| is_awaited).map(|ttl| later(since, ttl))
+        ttl.map(|ttl| later(since, ttl))
+    }
+
+    /// Returns the time to live of the nodes that the running strategy has not reported yet.
+    fn inherited_ttl(&self) -> Option<Duration> {
+        let awaits_heartbeats = self.spec.has_heartbeats && self.health.0 == Health::Running;
+        self.ttl
+            .or_else(|| (awaits_heartbeats && !self.unconfirmed.is_empty()).then_some(FIRST_HEARTBEAT_MAX))
     }
 
     /// Whether a heartbeat of a node has just arrived, and not before `since`.
@@ -369,6 +383,18 @@ impl Topology {
         changes
     }
 
+    /// Handles a node that its strategy reports as silent. A report about another start changes nothing.
+    pub(super) fn silence(&mut self, silent: &Node, now: Now) -> Option<NodeChange> {
+        let is_meant = |known: &&mut ReportedNode| {
+            known.absence() != Some(Absence::Silent)
+                && silent.incarnation().is_none_or(|it| Some(it) == known.node.incarnation())
+        };
+        let known = self.nodes.get_mut(silent.name()).filter(is_meant)?;
+        known.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
+        self.unconfirmed.insert(silent.name().clone());
+        Some(NodeChange::because(silent.name(), ReasonCode::Silent.because("its strategy has lost it")))
+    }
+
     /// Removes the nodes whose time has come. Beyond `members_max`, the nodes that have been down longest make
     /// room for others.
     pub(crate) fn remove_due(&mut self, now: Instant) -> Vec<NodeChange> {
@@ -410,10 +436,16 @@ impl Topology {
     }
 
     /// Handles the start of the strategy.
-    pub(crate) fn start(&mut self, now: Instant) {
+    pub(crate) fn start(&mut self, now: Now) {
         self.awaits_list = true;
-        let stopped_at = self.stopped_at.take().unwrap_or(now);
-        self.skip(now.saturating_duration_since(stopped_at), now);
+        if self.spec.has_heartbeats && self.ttl.is_none() {
+            for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.status == Status::Confirmed) {
+                node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
+                self.unconfirmed.insert(name.clone());
+            }
+        }
+        let stopped_at = self.stopped_at.take().unwrap_or(now.instant);
+        self.skip(now.instant.saturating_duration_since(stopped_at), now.instant);
     }
 
     /// Skips time in which no report could arrive: silent nodes have their full time again, and removals are
@@ -435,6 +467,6 @@ impl Topology {
     }
 
     fn next_search(&self, now: Instant) -> Option<Instant> {
-        self.ttl.map(|ttl| later(now, EXPIRY_INTERVAL.max(ttl / SEARCHES_PER_TTL).min(ttl)))
+        self.inherited_ttl().map(|ttl| later(now, EXPIRY_INTERVAL.max(ttl / SEARCHES_PER_TTL).min(ttl)))
     }
 }

@@ -46,12 +46,13 @@ pub use crate::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
         OperationId, Outcome, STABLE_AFTER, UNKNOWN_MAX,
     },
-    discovery::{FORGET_AFTER, PARTS_MAX, PrunePolicy, ReportRefused, TopologySpec},
+    discovery::{FORGET_AFTER, PrunePolicy, ReportRefused, TopologySpec},
 };
 use crate::{
     connections::{ConnectionChange, Connector, Recovery},
     discovery::{NodeChange, Topology},
     event::Event,
+    health::Health,
     member::Member,
     name::{NodeName, TopologyName},
     node::Node,
@@ -59,7 +60,7 @@ use crate::{
     queue::Queue,
     reason::{Reason, ReasonCode},
     snapshot::Snapshot,
-    status::{Health, TopologyStatus},
+    status::TopologyStatus,
     time::Now,
     view::Report,
 };
@@ -293,7 +294,7 @@ impl Membership {
     /// Handles the start of a topology's strategy. Its first report must be a list.
     pub fn strategy_started(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
-            topology.start(now.instant);
+            topology.start(now);
             self.refresh_unconfirmed(name, now);
             self.finish(now);
         }
@@ -310,7 +311,7 @@ impl Membership {
     pub fn set_health(&mut self, name: &TopologyName, health: Health, reason: Option<Reason>, now: Now) {
         self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
-            topology.set_health(health, reason);
+            topology.set_health(health, reason, now.instant);
             self.resume_attempts(now);
             self.finish(now);
         }

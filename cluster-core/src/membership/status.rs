@@ -6,9 +6,10 @@ use super::Membership;
 use crate::{
     discovery::Topology,
     event::{Event, EventKind},
+    health::Health,
     name::TopologyName,
     reason::Reason,
-    status::{Health, NAMES_SHOWN_MAX, TopologyStatus},
+    status::{NAMES_SHOWN_MAX, TopologyStatus},
     time::Now,
 };
 

@@ -91,7 +91,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
 fn probe(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<ProbeResult> {
     // The start of a plugin process returns errors of the options only as one string. `validate` returns all
     // of them.
-    let local = LocalNode { cluster: args.cluster.clone(), ..LocalNode::default() };
+    let local = LocalNode::default().with_cluster(args.cluster.clone());
     let errors = plugin.validate(ExportKind::Strategy, &args.name, &config, &local)?;
     if !errors.is_empty() {
         return Err(PluginError::Config(errors).into());

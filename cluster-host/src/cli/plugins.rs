@@ -1,8 +1,9 @@
-//! `cluster-host plugins`: lists, inspects and approves plugin files, and creates new plugins.
+//! `cluster-host plugins`: lists, inspects, tests and approves plugin files, and creates new plugins.
 
 mod inspect;
 mod lock;
 mod new;
+mod test;
 
 use std::{
     io::{ErrorKind, Write},
@@ -46,6 +47,9 @@ pub struct PluginsArgs {
 #[derive(Debug, Clone, clap::Subcommand)]
 enum PluginsCommand {
     New(new::NewArgs),
+    /// Run a plugin file, and check that it follows the rules of the plugin interface
+    #[command(after_help = test::EXAMPLES)]
+    Test(test::TestArgs),
     /// Show the details of a plugin file without running it
     Inspect(inspect::InspectArgs),
     /// Write a lock file, so that only the current plugin files can be loaded
@@ -90,6 +94,7 @@ pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     match &args.command {
         None => list(args, out),
         Some(PluginsCommand::New(args)) => new::new(args, out),
+        Some(PluginsCommand::Test(args)) => test::test(args, out),
         Some(PluginsCommand::Inspect(args)) => inspect::inspect(args, out),
         Some(PluginsCommand::Lock(args)) => lock::lock(args, out),
     }

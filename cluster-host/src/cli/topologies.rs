@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use cluster_client::{Topologies, Topology};
+use cluster_client::{Isolation, Topologies, Topology};
 use cluster_core::{NodeName, Reason};
 
 use super::{
@@ -52,6 +52,7 @@ pub(super) fn print(
         "MEMBERS",
         "LAST REPORT",
         "RESTARTS",
+        "ISOLATION",
         "PLUGIN",
         "REASON",
     ]);
@@ -66,6 +67,7 @@ pub(super) fn print(
             topology.members.to_string().into(),
             topology.last_report.map(|at| age(at, now)).unwrap_or_default().into(),
             topology.restarts.to_string().into(),
+            isolation(topology).into(),
             Cell::from(topology.plugin.as_deref().unwrap_or_default()),
             headline(status.reason.as_ref().map_or("", Reason::message)).into(),
         ]);
@@ -89,6 +91,15 @@ pub(super) fn print(
         }
     }
     topologies.iter().try_for_each(|topology| print_help(out, topology, colour))
+}
+
+/// Returns where the strategy runs, and where the connector runs if that differs.
+fn isolation(topology: &Topology) -> String {
+    let name = |isolation| if isolation == Isolation::Process { "process" } else { "in-process" };
+    match topology.connector_isolation.filter(|of_connector| *of_connector != topology.isolation) {
+        Some(of_connector) => format!("{}, connector {}", name(topology.isolation), name(of_connector)),
+        None => name(topology.isolation).to_owned(),
+    }
 }
 
 /// Prints the suggested fix of a topology. The lines are not indented, so that a manifest can be copied.

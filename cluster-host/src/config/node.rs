@@ -59,7 +59,7 @@ pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
 
 /// Returns the encoded size of the name, the addresses and the attributes of a node.
 pub(crate) fn description_bytes(local: &LocalNode) -> usize {
-    let node = LocalNode { leaving: false, failure: None, ..local.clone() }.description();
+    let node = local.clone().with_leaving(false).with_failure(None).description();
     node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())
 }
 

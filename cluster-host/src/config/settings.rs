@@ -103,7 +103,7 @@ impl Config {
     /// Returns the local node as strategies and connectors see it.
     #[must_use]
     pub fn local_node(&self, incarnation: u64) -> LocalNode {
-        let mut local = LocalNode { cluster: self.cluster.clone(), incarnation, ..LocalNode::default() };
+        let mut local = LocalNode::default().with_cluster(self.cluster.clone()).with_incarnation(incarnation);
         if let Some(node) = &self.node {
             local.name = Some(node.name.clone());
             local.addresses.clone_from(&node.addresses);

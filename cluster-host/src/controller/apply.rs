@@ -131,7 +131,7 @@ impl Controller {
         // A reload starts a strategy again that was given up: its cause may have been fixed.
         if is_same_strategy && !instance.has_given_up() {
             instance.set_policy(desired.policy());
-            self.ctx.status.set_connector(name, desired.config.connect.name());
+            self.ctx.status.set_connector(name, desired.config.connect.name(), desired.connector_isolation);
             return;
         }
         self.ctx.status.add(name.clone(), desired.stats());

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use cluster_client::Isolation;
 use cluster_core::{
     Reason, TopologyName,
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
@@ -82,6 +83,7 @@ pub(crate) struct DesiredTopology {
     pub(crate) config: TopologyConfig,
     pub(crate) plugin: ResolvedPlugin,
     pub(crate) connector: Option<usize>,
+    pub(crate) connector_isolation: Option<Isolation>,
     /// Whether the strategy announces the local node, so that its reports are heartbeats.
     pub(crate) has_heartbeats: bool,
     pub(crate) uses_failure_detector: bool,
@@ -144,7 +146,16 @@ impl DesiredState {
             let connector = desired.connector(&resolver, name, topology)?;
             let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
             let (config, uses_failure_detector) = (topology.clone(), topology.failure_detector);
-            let part = DesiredTopology { config, plugin, connector, has_heartbeats, uses_failure_detector };
+            let connector_isolation =
+                connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
+            let part = DesiredTopology {
+                config,
+                plugin,
+                connector,
+                connector_isolation,
+                has_heartbeats,
+                uses_failure_detector,
+            };
             desired.topologies.insert(name.clone(), part);
         }
         // The failure detector runs only for a local node.
@@ -232,6 +243,10 @@ impl Resolver<'_> {
 }
 
 impl ResolvedPlugin {
+    fn isolation(&self) -> Isolation {
+        if self.plugin.is_isolated() { Isolation::Process } else { Isolation::InProcess }
+    }
+
     /// Returns how the plugin describes a strategy or connector. If that fails, so does its start.
     fn offer(&self, wanted: &PluginRef<'_>) -> Option<Export> {
         let offers = self.plugin.describe().ok()?;
@@ -257,7 +272,9 @@ impl DesiredTopology {
         TopologyStats {
             strategy: self.config.strategy.clone(),
             plugin: Some(self.plugin.source.clone()),
+            isolation: self.plugin.isolation(),
             connector: self.config.connect.name().to_owned(),
+            connector_isolation: self.connector_isolation,
             ..TopologyStats::default()
         }
     }

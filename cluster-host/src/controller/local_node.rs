@@ -254,7 +254,7 @@ impl LocalNodeTracker {
         addresses.clone_into(&mut self.local.addresses);
         self.configured.clone_from(attributes);
         self.refresh();
-        let configured = LocalNode { attributes: attributes.clone(), ..self.local.clone() };
+        let configured = self.local.clone().with_attributes(attributes.clone());
         if description_bytes(&self.local) > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
             // A description that does not fit in a datagram would also withhold the check from the other
             // nodes.
@@ -283,7 +283,7 @@ impl LocalNodeTracker {
         // If several connectors report the node, the first one decides its name and incarnation.
         let up = self.reports.values().find_map(|report| match report {
             LocalReport::Up(identity) => Some(identity.clone()),
-            LocalReport::Down(_) => None,
+            _ => None,
         });
         if let Some(LocalIdentity { name, incarnation, .. }) = up {
             self.local.name = Some(name);
@@ -334,7 +334,7 @@ impl LocalNodeTracker {
         }
         let of_connectors = self.reports.values().find_map(|report| match report {
             LocalReport::Down(reason) => Some(reason.clone()),
-            LocalReport::Up(_) => None,
+            _ => None,
         });
         of_connectors.filter(|_| !self.is_up()).or_else(|| match &self.check {
             CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
@@ -409,7 +409,7 @@ mod tests {
 
     fn tracker() -> LocalNodeTracker {
         let name = Some("app@h".parse().unwrap());
-        LocalNodeTracker::new(LocalNode { name, incarnation: 1_000, ..LocalNode::default() })
+        LocalNodeTracker::new(LocalNode::default().with_name(name).with_incarnation(1_000))
     }
 
     fn tracker_with_connector() -> LocalNodeTracker {
@@ -468,8 +468,7 @@ mod tests {
     #[test]
     fn the_incarnation_belongs_to_the_node() {
         for daemon_started in [1_000, 9_000] {
-            let mut tracker =
-                LocalNodeTracker::new(LocalNode { incarnation: daemon_started, ..LocalNode::default() });
+            let mut tracker = LocalNodeTracker::new(LocalNode::default().with_incarnation(daemon_started));
             tracker.await_connector(A, "erlang");
             for (report, expected) in [
                 (up("app@h", 3, true), (Some("app@h"), 3, true)),

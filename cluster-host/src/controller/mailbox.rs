@@ -27,6 +27,8 @@ pub(crate) enum InstanceEvent {
     Connector(ConnectorInput),
     /// State of the local node.
     Local(LocalReport),
+    /// The plugin process cannot continue, although it has not failed.
+    NeedsRestart(Reason),
     Exited(ExitReason),
 }
 
@@ -77,7 +79,7 @@ impl Mailbox {
         }
         let nodes = match &report {
             Report::Reset(view) => view.nodes.len(),
-            Report::Apply(changes) => changes.upserts.len().saturating_add(changes.removals.len()),
+            Report::Apply(changes) => changes.upserts.len() + changes.removals.len() + changes.silent.len(),
         };
         let nodes = pending.nodes.saturating_add(nodes);
         if nodes > PENDING_NODES_MAX && !pending.reports.is_empty() {
@@ -140,8 +142,7 @@ mod tests {
     #[test]
     fn a_complete_list_replaces_no_earlier_changes() {
         let (mailbox, topology) = (Mailbox::default(), TopologyName::try_new("t").unwrap());
-        let left =
-            Changes { removals: [Node::try_new("a@h").unwrap()].into_iter().collect(), ..Changes::default() };
+        let left = Changes::default().with_removals([Node::try_new("a@h").unwrap()]);
         let reports = [view(&["a@h", "b@h"]), Report::Apply(left), view(&["b@h"])];
         for report in &reports {
             mailbox.report(&topology, 1, report.clone()).unwrap();

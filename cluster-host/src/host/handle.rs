@@ -175,7 +175,9 @@ impl HostHandle {
             Some(Topology {
                 strategy: stats.strategy,
                 plugin: stats.plugin,
+                isolation: stats.isolation,
                 connector: stats.connector,
+                connector_isolation: stats.connector_isolation,
                 status: snapshot.topologies.get(&name)?.as_ref().clone(),
                 members: members.get(&name).copied().unwrap_or_default(),
                 unwatched: unwatched.take(UNWATCHED_MAX).map(|member| member.name.clone()).collect(),

@@ -7,7 +7,7 @@ use std::{
     time::SystemTime,
 };
 
-use cluster_client::DiscoveryErrors;
+use cluster_client::{DiscoveryErrors, Isolation};
 use cluster_core::{Health, NodeName, Reason, TopologyName};
 
 use super::HookStatuses;
@@ -30,7 +30,9 @@ pub(crate) struct HostStatus {
 pub(crate) struct TopologyStats {
     pub(crate) strategy: String,
     pub(crate) plugin: Option<String>,
+    pub(crate) isolation: Isolation,
     pub(crate) connector: String,
+    pub(crate) connector_isolation: Option<Isolation>,
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) restarts: u32,
     pub(crate) last_report: Option<SystemTime>,
@@ -52,9 +54,11 @@ impl HostStatus {
         self.lock().remove(topology);
     }
 
-    /// Sets the name of the connector.
-    pub(crate) fn set_connector(&self, topology: &TopologyName, connector: &str) {
-        self.with(topology, |entry| connector.clone_into(&mut entry.connector));
+    /// Sets the name of the connector, and its isolation.
+    pub(crate) fn set_connector(&self, topology: &TopologyName, name: &str, isolation: Option<Isolation>) {
+        self.with(topology, |entry| {
+            (entry.connector, entry.connector_isolation) = (name.to_owned(), isolation);
+        });
     }
 
     /// Sets the name of the local node.

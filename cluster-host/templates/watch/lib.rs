@@ -53,17 +53,11 @@ impl Strategy for NewcomerStrategy {
 }
 
 fn added(node: Node) -> Changes {
-    Changes {
-        upserts: [node].into_iter().collect(),
-        ..Changes::default()
-    }
+    Changes::default().with_upserts([node])
 }
 
 fn removed(node: Node) -> Changes {
-    Changes {
-        removals: [node].into_iter().collect(),
-        ..Changes::default()
-    }
+    Changes::default().with_removals([node])
 }
 
 cluster_sdk::export_plugin!(strategies: [NewcomerStrategy]);

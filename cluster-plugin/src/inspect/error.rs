@@ -16,7 +16,8 @@ use crate::{
 /// Limit of the size of a plugin file.
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Fix of [`RejectReason::StaticProgram`].
-pub(crate) const STATIC_PROGRAM_HELP: &str = "use a build of cluster-host that is linked dynamically";
+pub(crate) const STATIC_PROGRAM_HELP: &str =
+    "use a cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic)";
 
 /// A plugin file that is not loaded. None of its code has run, and the other plugins are not affected.
 ///
@@ -181,7 +182,7 @@ pub enum RejectReason {
     /// The plugin needs features that a later version of `cluster-host` has.
     #[error("needs features that this version of cluster-host does not have (bits {0:#x})")]
     FeaturesMissing(u32),
-    /// The file could change between the check and the loading, because the kernel allows no sealed copy.
+    /// The file could change between the check and the loading, because no copy can be made.
     #[error("cannot be copied to {SEALED_COPY_PLACE}: {0}")]
     NoSealedCopy(#[source] std::io::Error),
     /// The lock file does not list the content.

@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn reads_the_manifest_of_a_plugin_for_macos() {
         let library = read(&*plugin()).unwrap();
-        assert_eq!(library.symbol, "libcluster_plugin_v1__strategy_c");
+        assert_eq!(library.symbol, "libcluster_plugin_v2__strategy_c");
         let manifest = PluginManifest::parse(&library.symbol, &library.handshake).unwrap();
         assert_eq!((&*manifest.name, &*manifest.target), ("strategy-c", "aarch64-apple-darwin"));
         assert_eq!(manifest.names(cluster_sdk::ExportKind::Strategy), ["machines"]);
@@ -149,7 +149,7 @@ mod tests {
                 "a universal file, with code for several processors",
             ),
             (patched(&plugin(), FILE_TYPE, &[2]), "an executable, not a shared library"),
-            (replaced(b"_v1__", b"_v2__"), "strategy_c needs ABI 2.x, but cluster-host has 1.0"),
+            (replaced(b"_v2__", b"_v3__"), "strategy_c needs ABI 3.x, but cluster-host has 2.0"),
             (replaced(b"_libcluster_", b"_other"), "a valid shared library, but not a cluster-host plugin"),
             (
                 replaced(b"/usr/lib/libSystem", b"@rpath/x\0"),

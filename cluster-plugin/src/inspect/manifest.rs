@@ -5,7 +5,8 @@ use std::fmt;
 use cluster_sdk::{
     ExportKind,
     abi::handshake::{
-        ABI_MAJOR, HANDSHAKE_BYTES, Handshake, HandshakeError, INTERFACE_ABI_STABLE, INTERFACE_C,
+        ABI_MAJOR, FLAG_SHIPPED, HANDSHAKE_BYTES, Handshake, HandshakeError, INTERFACE_ABI_STABLE,
+        INTERFACE_C,
     },
 };
 
@@ -42,6 +43,8 @@ pub struct PluginManifest {
     pub abi_minor: u32,
     /// Whether panics unwind, so that `cluster-host` can catch them.
     pub unwinds: bool,
+    /// Whether the plugin was built from the repository of `cluster-host`.
+    pub is_shipped: bool,
     /// Required features of `cluster-host`, one bit each.
     pub features_needed: u32,
     /// Required features of the processor, one bit each.
@@ -92,6 +95,7 @@ impl PluginManifest {
             target: string("target", &handshake.target)?,
             abi_minor: handshake.abi_minor,
             unwinds: handshake.panics_unwind(),
+            is_shipped: handshake.flags & FLAG_SHIPPED != 0,
             features_needed: handshake.features_needed,
             cpu_features: handshake.cpu_features,
             exports: exports(&string("list of exports", &handshake.exports)?)?,

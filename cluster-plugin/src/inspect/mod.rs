@@ -183,14 +183,7 @@ impl ProtectedDirectory {
     /// Checks a copy of the file that no process can change. The position of the returned copy is its
     /// beginning.
     pub(crate) fn inspect_sealed_copy(&self, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-        let copy = platform::sealed_copy(&self.open_file(path)?, PLUGIN_BYTES_MAX + 1);
-        let mut copy = copy.map_err(RejectReason::NoSealedCopy)?;
-        // The file can have grown since it was opened.
-        let bytes = copy.metadata().map_err(RejectReason::Unreadable)?.len();
-        if bytes > PLUGIN_BYTES_MAX {
-            return Err(RejectReason::TooLarge { bytes });
-        }
-        let mut plugin = inspect_open_file(&copy, path)?;
+        let (mut copy, mut plugin) = inspect_copy(&self.open_file(path)?, path)?;
         plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
         copy.rewind().map_err(RejectReason::Unreadable)?;
         Ok((copy, plugin))
@@ -217,6 +210,20 @@ impl ProtectedDirectory {
             _ => Ok(file.into()),
         }
     }
+}
+
+/// Copies an open file, so that no process can change it, and checks the copy. The result has the identity that
+/// the file had afterwards.
+pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
+    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
+    // The file can have grown since it was opened.
+    let bytes = copy.metadata().map_err(RejectReason::Unreadable)?.len();
+    if bytes > PLUGIN_BYTES_MAX {
+        return Err(RejectReason::TooLarge { bytes });
+    }
+    let mut plugin = inspect_open_file(&copy, path)?;
+    plugin.file_id = FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?);
+    Ok((copy, plugin))
 }
 
 /// Checks an open file, or an open copy of a file. `path` is only used for the result.

@@ -146,10 +146,10 @@ fn rejects_plugins_for_other_versions() {
     const OTHER_VERSION: &str = "install the version of the plugin for this cluster-host";
     const NEWER: &str = "install a newer cluster-host";
     let plugin = plugin();
-    let other_symbol = replaced(&plugin, b"libcluster_plugin_v1__", b"libcluster_plugin_v2__");
-    expect_rejected(&other_symbol, "plugin_faulty needs ABI 2.x, but cluster-host has 1.0", OTHER_VERSION);
+    let other_symbol = replaced(&plugin, b"libcluster_plugin_v2__", b"libcluster_plugin_v3__");
+    expect_rejected(&other_symbol, "plugin_faulty needs ABI 3.x, but cluster-host has 2.0", OTHER_VERSION);
     let other_major = with_handshake(&plugin, test::ABI_MAJOR, &7_u32.to_le_bytes());
-    expect_rejected(&other_major, "plugin_faulty needs ABI 7.x, but cluster-host has 1.0", OTHER_VERSION);
+    expect_rejected(&other_major, "plugin_faulty needs ABI 7.x, but cluster-host has 2.0", OTHER_VERSION);
     let other_interface = with_handshake(&plugin, test::INTERFACE, &9_u32.to_le_bytes());
     expect_rejected(&other_interface, "has interface 9, ", NEWER);
     let other_features = with_handshake(&plugin, test::FEATURES_NEEDED, &4_u32.to_le_bytes());
@@ -175,7 +175,7 @@ fn accepts_a_later_minor_version_of_the_abi() {
     let directory = protected_directory();
     let path = directory.path().join("x.so");
     write(&path, &with_handshake(&plugin(), test::ABI_MINOR, &5_u32.to_le_bytes()));
-    assert_eq!(inspect(&path).unwrap().manifest.abi(), "1.5");
+    assert_eq!(inspect(&path).unwrap().manifest.abi(), "2.5");
 }
 
 #[test]

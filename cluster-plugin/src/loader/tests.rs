@@ -23,15 +23,18 @@ fn loads_each_file_once() {
     write(&one, &with_exports(&plugin(), "s:one"));
     write(&two, &with_exports(&plugin(), "s:two"));
     let registry = PluginRegistry::scan(directory.path());
-    assert_eq!((mappings(&one), mappings(&two)), (0, 0), "a scan loads nothing");
     let load = |name| load(registry.find(ExportKind::Strategy, name).unwrap()).unwrap();
+    let is_loaded = |name| match registry.find(ExportKind::Strategy, name).unwrap() {
+        Source::File(file) => loaded_plugins().contains_key(&file.code_id()),
+        Source::Builtin(_) => unreachable!(),
+    };
     for name in ["one", "two"] {
+        assert!(!is_loaded(name), "a scan loads nothing");
         assert!(!load(name).describe().unwrap().is_empty());
     }
-    let loaded = (mappings(&one), mappings(&two));
-    assert!(loaded.0 > 0 && loaded.1 > 0);
+    assert_eq!((mappings(&one), mappings(&two)), (0, 0), "only copies are mapped");
+    fs::remove_file(&one).unwrap();
     load("one");
-    assert_eq!((mappings(&one), mappings(&two)), loaded);
 }
 
 #[test]

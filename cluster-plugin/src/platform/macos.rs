@@ -61,6 +61,14 @@ pub(crate) fn confine(_read: &[PathBuf], _write: &[PathBuf], _plugin: Option<&Fi
     Ok(())
 }
 
+pub(crate) const fn has_sandbox() -> bool {
+    false
+}
+
+pub(crate) const fn system_paths() -> Vec<PathBuf> {
+    Vec::new()
+}
+
 pub(crate) fn warn_if_unconfined() {
     static LOGGED: Once = Once::new();
     LOGGED.call_once(|| {

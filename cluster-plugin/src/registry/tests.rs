@@ -84,8 +84,8 @@ fn a_static_program_refuses_plugin_files_and_their_configuration() {
     assert_eq!(error(false, Some("plugins.lock")), None);
     assert_eq!(
         error(true, None).unwrap(),
-        "DIR/a.so cannot be used: this program is linked statically, and cannot load plugin files; use a build of \
-         cluster-host that is linked dynamically, or remove the plugin files"
+        "DIR/a.so cannot be used: this program is linked statically, and cannot load plugin files; use a \
+         cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic), or remove the plugin files"
     );
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Deadlines {
     stop: Option<Instant>,
     /// Applies until the instance has started.
     start: Option<Instant>,
-    /// Applies from the first heartbeat, because plugins with an old SDK send none.
+    /// Applies from the start of the instance, or from its first heartbeat.
     heartbeat: Option<Instant>,
     /// Applies while messages wait in the socket and the instance has started.
     read: Option<Instant>,
@@ -42,8 +42,9 @@ impl Deadlines {
         self.hang_after
     }
 
-    pub(super) fn on_started(&mut self) {
+    pub(super) fn on_started(&mut self, now: Instant) {
         self.start = None;
+        self.on_heartbeat(now);
     }
 
     pub(super) fn on_heartbeat(&mut self, now: Instant) {
@@ -101,7 +102,7 @@ mod tests {
 
     fn started(now: Instant) -> Deadlines {
         let mut deadlines = Deadlines::new(now, HANG_AFTER);
-        deadlines.on_started();
+        deadlines.on_started(now);
         deadlines
     }
 
@@ -112,14 +113,13 @@ mod tests {
         assert_eq!(deadlines.next(), Some(now + START_WITHIN));
         assert_eq!(deadlines.missed(now + START_WITHIN - SECOND), None);
         assert_eq!(deadlines.missed(now + START_WITHIN), Some(Missed::Start));
-        assert_eq!(started(now).next(), None);
     }
 
     #[test]
-    fn heartbeats_must_continue_after_the_first() {
+    fn heartbeats_must_begin_and_continue() {
         let now = Instant::now();
         let mut deadlines = started(now);
-        assert_eq!(deadlines.missed(now + 100 * HANG_AFTER), None);
+        assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::Heartbeat));
         deadlines.on_heartbeat(now);
         deadlines.on_heartbeat(now + SECOND);
         assert_eq!(deadlines.next(), Some(now + SECOND + HANG_AFTER));
@@ -132,9 +132,10 @@ mod tests {
         let mut deadlines = started(now);
         deadlines.on_blocked(now);
         deadlines.on_blocked(now + SECOND);
+        deadlines.on_heartbeat(now + SECOND);
         assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::Heartbeat));
         deadlines.on_read();
-        assert_eq!(deadlines.next(), None);
+        assert_eq!(deadlines.missed(now + HANG_AFTER), None);
     }
 
     #[test]

@@ -26,11 +26,12 @@ use serde_json::Value;
 
 use super::{
     ARGUMENT,
+    files::Files,
     frame::to_frame,
     instance::ProcessInstance,
     message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
     one_shot, open_plugin_file,
-    session::Session,
+    session::{Dispatcher, Session},
     user::User,
 };
 use crate::{
@@ -50,11 +51,11 @@ const HEARTBEATS: u32 = 4;
 pub(crate) struct Launcher {
     program: PathBuf,
     plugin: PluginId,
-    /// The checked file, which stays open. All processes load the same code.
+    /// Sealed copy of the checked file. All processes load the same code.
     file: Option<Arc<File>>,
     user: Option<User>,
-    /// Files that the config of the strategy or connector names.
-    config_files: Vec<PathBuf>,
+    /// Config of the strategy or connector, whose files the processes may read.
+    config: Value,
     process: ProcessConfig,
 }
 
@@ -81,9 +82,8 @@ impl Launcher {
                 Some(open_plugin_file(plugin)?),
             ),
         };
-        let variables = process.env.0.values().map(String::as_str);
-        let config_files = existing_files(strings(config).into_iter().chain(variables));
-        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, config_files, process })
+        let config = config.clone();
+        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, config, process })
     }
 
     /// Prepares a process. Returns its command, and the socket to it, which already contains the first
@@ -91,10 +91,10 @@ impl Launcher {
     ///
     /// The command owns the other end of the socket. Drop the command after the start: only then the end of
     /// the process closes the socket.
-    fn command(&self, label: &str) -> io::Result<(Command, UnixStream)> {
+    fn command(&self, label: &str, files: &Files) -> io::Result<(Command, UnixStream)> {
         let (ours, theirs) = UnixStream::pair()?;
         let environment = self.process.environment().variables();
-        self.send_init(&ours, environment.values().filter_map(|value| value.to_str()))?;
+        self.send_init(&ours, files)?;
         let mut command = Command::new(&self.program);
         command
             .arg0(format!("cluster-host: {label}"))
@@ -109,11 +109,15 @@ impl Launcher {
         Ok((command, ours))
     }
 
-    fn send_init<'a>(&self, socket: &UnixStream, variables: impl Iterator<Item = &'a str>) -> io::Result<()> {
-        let read = self.process.read.iter().chain(&self.config_files).cloned();
+    fn files(&self) -> Files {
+        let environment = self.process.environment().variables();
+        Files::new(&self.config, environment.values().filter_map(|value| value.to_str()), &self.process)
+    }
+
+    fn send_init(&self, socket: &UnixStream, files: &Files) -> io::Result<()> {
         let frame = to_frame(&ToPlugin::Init(Init {
             plugin: self.plugin.clone(),
-            read: read.chain(existing_files(variables)).collect(),
+            read: files.readable(),
             write: self.process.write.clone(),
             memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
         }));
@@ -138,23 +142,29 @@ impl Launcher {
         host: Arc<dyn HostCallbacks>,
     ) -> io::Result<ProcessInstance> {
         platform::warn_if_unconfined();
-        let (mut command, socket) = self.command(&start.topology)?;
+        let files = self.files();
+        let (mut command, socket) = self.command(&start.topology, &files)?;
         let (output, written) = io::pipe()?;
         command.stdout(Stdio::from(written.try_clone()?)).stderr(Stdio::from(written));
         let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixStream::from_std(socket)?;
-        let receiver = Arc::new(CallDecoder::new(host));
+        let receiver = Arc::new(CallDecoder::new(Arc::clone(&host)));
         let hang_after = self.process.hang_after.get();
-        let mut session = Session::new(process, socket, output.into(), Arc::clone(&receiver), hang_after)?;
+        let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);
+        let mut session = Session::new(process, socket, output.into(), dispatcher)?;
         session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / HEARTBEATS))));
         Ok(ProcessInstance::new(session, receiver))
     }
 }
 
 impl Plugin for Launcher {
+    fn is_isolated(&self) -> bool {
+        true
+    }
+
     fn describe(&self) -> Result<Vec<Export>, PluginError> {
-        one_shot::request(self.command("request"), &ToPlugin::Describe)
+        one_shot::request(self.command("request", &self.files()), &ToPlugin::Describe)
     }
 
     fn validate(
@@ -166,7 +176,7 @@ impl Plugin for Launcher {
     ) -> Result<Vec<ConfigError>, PluginError> {
         let request =
             ValidateRequest { kind, name: name.to_owned(), config: config.clone(), local: local.clone() };
-        one_shot::request(self.command("request"), &ToPlugin::Validate(&to_json(&request)))
+        one_shot::request(self.command("request", &self.files()), &ToPlugin::Validate(&to_json(&request)))
     }
 
     fn start(
@@ -180,30 +190,5 @@ impl Plugin for Launcher {
                 Err(PluginError::Exhausted(format!("the plugin process could not be started: {error}")))
             }
         }
-    }
-}
-
-/// Returns the strings that are paths of files. Relative paths start at the working directory, as for the
-/// plugin.
-///
-/// The directory of a symbolic link is returned too, because Kubernetes replaces the targets of such links.
-fn existing_files<'a>(strings: impl Iterator<Item = &'a str>) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for path in strings.map(Path::new).filter(|path| path.is_file()) {
-        files.push(path.to_owned());
-        if path.is_symlink() {
-            files.extend(path.parent().map(Path::to_owned));
-        }
-    }
-    files
-}
-
-/// Returns all strings in a config.
-fn strings(config: &Value) -> Vec<&str> {
-    match config {
-        Value::String(string) => vec![string],
-        Value::Array(items) => items.iter().flat_map(strings).collect(),
-        Value::Object(map) => map.values().flat_map(strings).collect(),
-        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
     }
 }

@@ -17,6 +17,7 @@
 
 mod child;
 mod deadlines;
+mod files;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
@@ -79,19 +80,15 @@ pub fn run_plugin_process(builtins: &[&'static PluginEntry]) -> Option<ExitCode>
     is_plugin_process.then(|| child::main(builtins))
 }
 
-/// Opens a plugin file that was checked, and checks it again. All processes of a plugin share one descriptor.
+/// Returns a sealed copy of a plugin file that was checked. All processes of a plugin share one copy.
 fn open_plugin_file(plugin: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
     static FILES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
-    let find = |files: &HashMap<_, Weak<File>>, id| files.get(&id).and_then(Weak::upgrade);
     // A sealed copy never changes, so a new one would be the same.
-    if let (Some(_), Some(open)) = (plugin.content, find(&files, plugin.code_id())) {
+    if let Some(open) = files.get(&plugin.code_id()).and_then(Weak::upgrade) {
         return Ok(open);
     }
     let (file, plugin) = loader::open(plugin)?;
-    if let Some(open) = find(&files, plugin.code_id()) {
-        return Ok(open);
-    }
     files.retain(|_, file| file.strong_count() > 0);
     let file = Arc::new(file);
     files.insert(plugin.code_id(), Arc::downgrade(&file));

@@ -1,11 +1,11 @@
 //! The connection of `cluster-host` with one plugin process, from its start to its end.
 
-use std::{io, os::fd::OwnedFd, process::ExitStatus, sync::Arc, time::Duration};
+use std::{fmt, io, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
     abi::table::{Code, ExitCode, LevelCode},
-    host::{Call, CallDecoder, PluginError, RawHostCalls as _, ReasonBytes},
+    host::{Call, CallDecoder, HostCallbacks, PluginError, RawHostCalls as _, ReasonBytes},
 };
 use tokio::{
     io::Interest,
@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     deadlines::{Deadlines, Missed, START_WITHIN},
+    files::{Files, is_denial},
     frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, write_frame},
     message::{ToHost, ToPlugin},
     output::OutputLines,
@@ -77,20 +78,14 @@ impl Session {
         process: Child,
         socket: UnixStream,
         output: OwnedFd,
-        receiver: Arc<CallDecoder>,
-        hang_after: Duration,
+        dispatcher: Dispatcher,
     ) -> io::Result<Self> {
         Ok(Self {
             group: process.id().map(ProcessGroup::new),
             process,
             socket,
             frames: FrameReader::new(TO_HOST_BYTES_MAX),
-            dispatcher: Dispatcher {
-                receiver,
-                report: Code::OUT_OF_ORDER,
-                outgoing: Vec::new(),
-                deadlines: Deadlines::new(Instant::now(), hang_after),
-            },
+            dispatcher,
             output: Some(pipe::Receiver::from_owned_fd(output)?),
             output_lines: OutputLines::default(),
         })
@@ -103,9 +98,13 @@ impl Session {
 
     /// Sends the messages, and passes the calls of the instance to the receiver. The last call is `Exited`.
     pub(super) async fn run(mut self, mut messages: mpsc::Receiver<ProcessMessage>) {
+        let mut replacement = pin!(self.dispatcher.files.clone().replacement());
         let cause = loop {
-            if let Err(cause) = self.handle_next(&mut messages).await {
-                break cause;
+            tokio::select! {
+                result = self.handle_next(&mut messages) => if let Err(cause) = result {
+                    break cause;
+                },
+                path = &mut replacement, if !self.dispatcher.is_outdated => self.dispatcher.request_restart(&path),
             }
         };
         self.finish(cause).await;
@@ -265,9 +264,13 @@ async fn sleep_until_some(deadline: Option<Instant>) {
 }
 
 /// Handles the messages of a plugin process.
-#[derive(Debug)]
-struct Dispatcher {
+pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
+    /// Callbacks of the receiver.
+    host: Arc<dyn HostCallbacks>,
+    files: Files,
+    /// Whether a restart was requested, because a file was replaced.
+    is_outdated: bool,
     /// Result of the current report so far. The process learns it with the commit.
     report: Code,
     /// Frames that wait to be written.
@@ -276,11 +279,29 @@ struct Dispatcher {
 }
 
 impl Dispatcher {
+    pub(super) fn new(
+        receiver: Arc<CallDecoder>,
+        host: Arc<dyn HostCallbacks>,
+        files: Files,
+        hang_after: Duration,
+    ) -> Self {
+        let deadlines = Deadlines::new(Instant::now(), hang_after);
+        Self {
+            receiver,
+            host,
+            files,
+            is_outdated: false,
+            report: Code::OUT_OF_ORDER,
+            outgoing: Vec::new(),
+            deadlines,
+        }
+    }
+
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
         let call = match message {
             ToHost::Call(call) => call,
             ToHost::Response { code: Code::OK, .. } => {
-                self.deadlines.on_started();
+                self.deadlines.on_started(Instant::now());
                 return Ok(());
             }
             ToHost::Response { code, body } => {
@@ -300,14 +321,42 @@ impl Dispatcher {
                 };
                 write_frame(&ToPlugin::Committed(code), &mut self.outgoing);
             }
+            Call::Status { health, reason, counters } if is_denial(reason.message) => {
+                if let Some(reason) = self.handle_denial(reason) {
+                    self.receiver.call(Call::Status { health, reason: (&reason).into(), counters });
+                }
+            }
+            Call::Exited { kind, reason } if is_denial(reason.message) && kind == ExitCode::FAILED => {
+                return Err(ExitCause::Exited(kind, self.handle_denial(reason)));
+            }
             Call::Exited { kind, reason } => return Err(ExitCause::Exited(kind, reason.to_reason())),
             call => _ = self.receiver.call(call),
         }
         Ok(())
     }
 
+    /// Returns the reason with its explanation, or `None` if a restart fixes the problem.
+    fn handle_denial(&mut self, reason: ReasonBytes<'_>) -> Option<Reason> {
+        if let Some(path) = self.files.replaced() {
+            self.request_restart(&path);
+        }
+        reason.to_reason().filter(|_| !self.is_outdated).map(|reason| self.files.explain(reason))
+    }
+
+    fn request_restart(&mut self, path: &Path) {
+        if !std::mem::replace(&mut self.is_outdated, true) {
+            self.host.needs_restart(format!("{} is a new file", path.display()).into());
+        }
+    }
+
     fn log(&self, line: &str) {
         let (level, message) = (LevelCode::INFO, line.as_bytes());
         self.receiver.call(Call::Log { level, target: b"output", message });
+    }
+}
+
+impl fmt::Debug for Dispatcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dispatcher").field("deadlines", &self.deadlines).finish_non_exhaustive()
     }
 }

@@ -12,7 +12,7 @@ use abi_stable::prefix_type::PrefixRef;
 
 use super::table::{PluginTable_Prefix, PluginTable_Ref};
 
-/// Functions of version 1.0, in the order of the table. `LIBCLUSTER_FUNCTIONS` has a bit for each of them.
+/// Functions of version 2.0, in the order of the table. `LIBCLUSTER_FUNCTIONS` has a bit for each of them.
 const FUNCTIONS: [&str; 8] =
     ["describe", "validate", "start", "update", "stop", "submit", "cancel", "destroy"];
 

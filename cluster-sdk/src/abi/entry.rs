@@ -93,8 +93,13 @@ impl PluginEntry {
     /// Creates an entry. For the macros.
     #[doc(hidden)]
     #[must_use]
-    pub const fn new<P: Plugin>(plugin: &str, version: &str, header: &'static LibHeader) -> Self {
-        let handshake = Handshake::new(plugin, version, exports_text(P::EXPORTS));
+    pub const fn new<P: Plugin>(
+        plugin: &str,
+        version: &str,
+        directory: &str,
+        header: &'static LibHeader,
+    ) -> Self {
+        let handshake = Handshake::new(plugin, version, directory, exports_text(P::EXPORTS));
         Self { handshake, header: HeaderPtr(header) }
     }
 

@@ -12,12 +12,12 @@ pub const TARGET: &str = env!("CLUSTER_SDK_TARGET");
 /// First bytes of a handshake.
 pub const MAGIC: [u8; 16] = *b"libcluster-rs\0\x01\n";
 /// Major version of the ABI. Plugins with another major version are not loaded. [`SYMBOL_PREFIX`] contains it
-/// too.
-pub const ABI_MAJOR: u32 = 1;
+/// too. Version 1 had several layouts, and was never released.
+pub const ABI_MAJOR: u32 = 2;
 /// Minor version of the ABI. Plugins with another minor version are loaded.
 pub const ABI_MINOR: u32 = 0;
 /// Start of the exported symbol. The name of the crate follows.
-pub const SYMBOL_PREFIX: &str = "libcluster_plugin_v1__";
+pub const SYMBOL_PREFIX: &str = "libcluster_plugin_v2__";
 /// Start of the exported symbol for all major versions.
 pub const SYMBOL_PREFIX_ANY_MAJOR: &str = "libcluster_plugin_v";
 
@@ -29,6 +29,19 @@ pub const INTERFACE_C: u32 = 2;
 /// Flag: panics unwind and can be caught. Without it, a panic ends the process.
 pub const FLAG_PANIC_UNWIND: u32 = 1;
 
+/// Flag: the plugin was built from the same repository as its SDK. Such plugins run inside the daemon by default.
+/// Other plugins must not set it.
+pub const FLAG_SHIPPED: u32 = 2;
+/// Directories of these plugins, next to that of the SDK.
+const SHIPPED: [&str; 7] = [
+    "strategy-basic",
+    "strategy-dns",
+    "strategy-ec2",
+    "strategy-epmd",
+    "strategy-gossip",
+    "strategy-k8s",
+    "strategy-postgres",
+];
 /// Size of a [`Handshake`] in bytes, in all versions.
 pub const HANDSHAKE_BYTES: usize = 840;
 
@@ -178,15 +191,16 @@ pub enum HandshakeError {
 }
 
 impl Handshake {
-    /// Creates the handshake of a plugin that uses this crate.
-    pub(super) const fn new(plugin: &str, version: &str, exports: [u8; 512]) -> Self {
+    /// Creates the handshake of a plugin that uses this crate. `directory` has its manifest.
+    pub(super) const fn new(plugin: &str, version: &str, directory: &str, exports: [u8; 512]) -> Self {
+        let unwinds = if cfg!(panic = "unwind") { FLAG_PANIC_UNWIND } else { 0 };
         Self {
             magic: MAGIC,
             handshake_bytes: HANDSHAKE_BYTES_U32,
             abi_major: ABI_MAJOR,
             abi_minor: ABI_MINOR,
             interface: INTERFACE_ABI_STABLE,
-            flags: if cfg!(panic = "unwind") { FLAG_PANIC_UNWIND } else { 0 },
+            flags: unwinds | if is_shipped(directory) { FLAG_SHIPPED } else { 0 },
             features_needed: 0,
             cpu_features: CPU_FEATURES_BUILT_FOR,
             sdk: padded(env!("CARGO_PKG_VERSION")),
@@ -297,6 +311,41 @@ const CPU_FEATURES_BUILT_FOR: u64 = (cfg!(target_feature = "sse4.2") as u64)
     | (cfg!(target_feature = "fma") as u64) << 5
     | (cfg!(target_feature = "avx512f") as u64) << 6
     | (cfg!(target_feature = "aes") as u64) << 7;
+
+/// Whether the directory of a crate is one of [`SHIPPED`]. Only the compiler runs this, so no file has the path.
+const fn is_shipped(directory: &str) -> bool {
+    let ((parent, name), (own_parent, _)) = (split_path(directory), split_path(env!("CARGO_MANIFEST_DIR")));
+    let mut shipped = SHIPPED.as_slice();
+    while let [first, rest @ ..] = shipped {
+        if is_equal(name, first) {
+            return is_equal(parent, own_parent);
+        }
+        shipped = rest;
+    }
+    false
+}
+
+/// Splits a path after its last slash.
+const fn split_path(path: &str) -> (&str, &str) {
+    let mut parent = path.as_bytes();
+    while let [before @ .., last] = parent
+        && *last != b'/'
+    {
+        parent = before;
+    }
+    path.split_at(parent.len())
+}
+
+pub(crate) const fn is_equal(a: &str, b: &str) -> bool {
+    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
+    while let ([first_a, rest_a @ ..], [first_b, rest_b @ ..]) = (a, b) {
+        if *first_a != *first_b {
+            return false;
+        }
+        (a, b) = (rest_a, rest_b);
+    }
+    a.is_empty() && b.is_empty()
+}
 
 struct Reader<'a>(&'a [u8]);
 

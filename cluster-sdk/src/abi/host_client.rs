@@ -114,6 +114,7 @@ impl HostClient {
             Report::Apply(changes) => {
                 self.section(SectionCode::UPSERTS, &changes.upserts)?;
                 self.section(SectionCode::REMOVALS, &changes.removals)?;
+                self.section(SectionCode::SILENT, &changes.silent)?;
             }
         }
         // SAFETY: as in `heartbeat`.

@@ -49,7 +49,7 @@ const DROP_CHECKS_MAX: u32 = 1_000;
 /// let start = InstanceArgs::new(ExportKind::Strategy, "here", serde_json::json!({}), "shop");
 /// // `Ignore` implements `HostCallbacks` with empty methods.
 /// let mut running = LoadedPlugin::from_entry(plugin())?.start(&start, Arc::new(Ignore))?;
-/// running.update(&LocalNode { present: false, ..LocalNode::default() });
+/// running.update(&LocalNode::default().with_present(false));
 /// // A strategy has no operations.
 /// assert_eq!(running.submit(1, &Operation::List, Duration::from_secs(1)), Err(NotRunning));
 /// running.stop(StopReason::Restart, Duration::from_secs(2));

@@ -163,6 +163,8 @@ codes! {
         /// Name of the part of the source that the report describes, as UTF-8. Without it, the report
         /// describes the source.
         PART = 2,
+        /// Nodes that the strategy has lost without a leave message.
+        SILENT = 3,
     }
     /// Health of a topology, according to its strategy or connector.
     HealthCode {

@@ -1,4 +1,5 @@
 //! Walks a JSON schema, and reads allowed keys, descriptions and example values.
+#![cfg_attr(not(feature = "host"), allow(unreachable_pub, reason = "only `host` exports `SchemaNode`"))]
 
 use std::collections::BTreeSet;
 

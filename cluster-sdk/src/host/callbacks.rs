@@ -90,6 +90,11 @@ pub trait HostCallbacks: Send + Sync {
     fn local(&self, report: LocalReport) {
         drop(report);
     }
+    /// Handles a request to stop the instance and to start it again. It comes from the code that runs a plugin in a
+    /// process of its own, and not from the plugin.
+    fn needs_restart(&self, reason: Reason) {
+        drop(reason);
+    }
     /// Handles the end of the instance.
     fn exited(&self, exit: Exit);
 }

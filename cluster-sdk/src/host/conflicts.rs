@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_core::{Health, NodeName, Reason, Report, membership::PARTS_MAX};
+use cluster_core::{Health, NodeName, PARTS_MAX, Reason, Report};
 
 use super::InstanceStatus;
 

@@ -80,6 +80,25 @@ struct Draft {
     part: Option<Arc<str>>,
     upserts: Vec<u8>,
     removals: Vec<u8>,
+    silent: Vec<u8>,
+}
+
+impl Draft {
+    /// Returns the report, or `None` if its records are not valid.
+    fn into_report(self) -> Option<Report> {
+        let [upserts, removals, silent] = [self.upserts, self.removals, self.silent].map(NodeList::parse);
+        let (upserts, removals, silent) = (upserts.ok()?, removals.ok()?, silent.ok()?);
+        if self.kind == ReportCode::RESET {
+            let mut view = View::partial([]);
+            (view.part, view.completeness, view.ttl, view.nodes) =
+                (self.part, self.completeness, self.ttl, upserts);
+            return Some(Report::Reset(view));
+        }
+        let mut changes = Changes::default();
+        (changes.part, changes.ttl) = (self.part, self.ttl);
+        (changes.upserts, changes.removals, changes.silent) = (upserts, removals, silent);
+        Some(Report::Apply(changes))
+    }
 }
 
 impl CallDecoder {
@@ -131,6 +150,7 @@ impl CallDecoder {
             part: None,
             upserts: Vec::new(),
             removals: Vec::new(),
+            silent: Vec::new(),
         });
         Code::OK
     }
@@ -143,6 +163,7 @@ impl CallDecoder {
         let code = match section {
             SectionCode::UPSERTS => append(&mut open.upserts, records),
             SectionCode::REMOVALS => append(&mut open.removals, records),
+            SectionCode::SILENT => append(&mut open.silent, records),
             SectionCode::PART if records.len() > PART_BYTES_MAX => Code::TOO_LARGE,
             SectionCode::PART => {
                 open.part = Some(String::from_utf8_lossy(records).into());
@@ -160,15 +181,8 @@ impl CallDecoder {
         let Some(draft) = lock(&self.report).take() else {
             return Code::OUT_OF_ORDER;
         };
-        let (Ok(upserts), Ok(removals)) = (NodeList::parse(draft.upserts), NodeList::parse(draft.removals))
-        else {
+        let Some(report) = draft.into_report() else {
             return Code::MALFORMED;
-        };
-        let report = if draft.kind == ReportCode::RESET {
-            let Draft { part, completeness, ttl, .. } = draft;
-            Report::Reset(View { part, completeness, ttl, nodes: upserts })
-        } else {
-            Report::Apply(Changes { part: draft.part, ttl: draft.ttl, upserts, removals })
         };
         if self.has_exited() {
             return Code::STOPPING;

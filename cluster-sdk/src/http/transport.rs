@@ -15,7 +15,7 @@ use reqwest::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-#[cfg(feature = "fake-clock")]
+#[cfg(feature = "testing")]
 use super::paused_clock;
 use super::{
     cache::Cache,
@@ -161,7 +161,7 @@ impl Transport {
     }
 
     async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        #[cfg(feature = "fake-clock")]
+        #[cfg(feature = "testing")]
         let _until_answered = paused_clock::PausedClock::hold();
         let limit = self.options.timeout.get();
         let result = timeout(limit, work).await.unwrap_or_else(|_elapsed| {

@@ -228,11 +228,14 @@ impl Protocol {
         // Changes without nodes do not change the time to live.
         if is_first || (upserts.is_empty() && ttl != self.reported_ttl) {
             // The list has no crashed nodes. A complete view would remove them.
-            self.reports.push_back(Report::Reset(View { ttl, ..View::partial(upserts.iter().cloned()) }));
+            let mut view = View::partial(upserts.iter().cloned());
+            view.ttl = ttl;
+            self.reports.push_back(Report::Reset(view));
         }
         self.reported_ttl = ttl;
-        let (upserts, removals) = (upserts.into_iter().collect(), removals.into_iter().collect());
-        self.reports.push_back(Report::Apply(Changes { ttl, upserts, removals, ..Changes::default() }));
+        let mut changes = Changes::default().with_upserts(upserts).with_removals(removals);
+        changes.ttl = ttl;
+        self.reports.push_back(Report::Apply(changes));
     }
 
     /// Returns the living nodes of a list, and those that have left since the previous list.

@@ -6,7 +6,6 @@ use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
 use super::{TestHost, recorder::Recorder};
-#[cfg(feature = "fake-clock")]
 use crate::clock::ClockControl;
 use crate::{
     Connector, Discover, ExportDef, ExportKind, LocalNode, Registry, Strategy,
@@ -48,6 +47,7 @@ use crate::{
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct TestOptions {
     /// Name of the topology.
     pub topology: String,
@@ -59,7 +59,6 @@ pub struct TestOptions {
     /// [`ReportError::TooMany`](crate::ReportError::TooMany).
     pub members_max: usize,
     /// Whether to use a fake clock: see [`TestOptions::with_fake_clock`].
-    #[cfg(feature = "fake-clock")]
     pub fake_clock: bool,
 }
 
@@ -77,13 +76,18 @@ impl Default for TestOptions {
             local,
             log_level: LevelFilter::TRACE,
             members_max: usize::MAX,
-            #[cfg(feature = "fake-clock")]
             fake_clock: false,
         }
     }
 }
 
 impl TestOptions {
+    crate::macros::builders! {
+        with_local(local: LocalNode),
+        with_log_level(log_level: LevelFilter),
+        with_members_max(members_max: usize),
+    }
+
     /// Returns the default options with a fake clock. Time passes only while the test waits for something,
     /// and then immediately. Hours therefore take no time, and their duration is exact.
     ///
@@ -122,7 +126,6 @@ impl TestOptions {
     /// assert_eq!(host.elapsed(), Duration::from_secs(3600));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[cfg(feature = "fake-clock")]
     #[must_use]
     pub fn with_fake_clock() -> Self {
         Self { fake_clock: true, ..Self::default() }
@@ -185,7 +188,6 @@ impl TestOptions {
         let mut start = InstanceArgs::new(kind, name, config, &self.topology);
         start.local = self.local.clone();
         start.log_level = self.log_level;
-        #[cfg(feature = "fake-clock")]
         if self.fake_clock {
             return self.start_with_fake_clock(plugin, &start);
         }
@@ -194,7 +196,6 @@ impl TestOptions {
         Ok(TestHost::new(running, recorder))
     }
 
-    #[cfg(feature = "fake-clock")]
     fn start_with_fake_clock(
         &self,
         plugin: LoadedPlugin,

@@ -61,22 +61,14 @@ pub(super) struct Recorder {
     events: Mutex<Events>,
     changed: Condvar,
     /// Fake clock whose step ends when something is recorded.
-    #[cfg(feature = "fake-clock")]
     clock: Option<std::sync::Arc<crate::clock::FakeClock>>,
 }
 
 impl Recorder {
     pub(super) fn new(members_max: usize) -> Self {
-        Self {
-            members_max,
-            events: Mutex::default(),
-            changed: Condvar::new(),
-            #[cfg(feature = "fake-clock")]
-            clock: None,
-        }
+        Self { members_max, events: Mutex::default(), changed: Condvar::new(), clock: None }
     }
 
-    #[cfg(feature = "fake-clock")]
     pub(super) fn with_clock(mut self, clock: std::sync::Arc<crate::clock::FakeClock>) -> Self {
         self.clock = Some(clock);
         self
@@ -123,7 +115,6 @@ impl Recorder {
     fn note(&self, note: impl FnOnce(&mut Events)) {
         note(&mut self.lock());
         self.changed.notify_all();
-        #[cfg(feature = "fake-clock")]
         if let Some(clock) = &self.clock {
             clock.notify();
         }

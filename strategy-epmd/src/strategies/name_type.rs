@@ -26,7 +26,7 @@ mod tests {
     /// Addresses and hosts with a dot make long names.
     #[test]
     fn detects_short_and_long_names() {
-        let local = |name: &str| LocalNode { name: name.parse().ok(), ..LocalNode::default() };
+        let local = |name: &str| LocalNode::default().with_name(name.parse().ok());
         for (name, host, is_refused) in [
             ("a@db1", "db2", false),
             ("a@db1", "db2.example", true),

@@ -103,11 +103,9 @@ fn errors_show_the_fix() {
 /// The check runs before the strategy starts.
 #[test]
 fn too_many_attributes_are_an_error() {
-    let local = LocalNode {
-        name: Some("a@b".parse().unwrap()),
-        attributes: [("notes".to_owned(), "x".repeat(2_000))].into(),
-        ..LocalNode::default()
-    };
+    let local = LocalNode::default()
+        .with_name(Some("a@b".parse().unwrap()))
+        .with_attributes([("notes".to_owned(), "x".repeat(2_000))].into());
     let errors = Config::default().errors(StrategyKind::Gossip, &local);
     assert_eq!(errors.len(), 1);
     assert!(errors[0].message.contains("`notes` alone 2005"), "{errors:?}");

@@ -397,12 +397,8 @@ impl Peers {
         self.remove_silent(now);
         let alive = self.peers.values().filter(|peer| !peer.has_left);
         let timeout = alive.map(|peer| peer.interval).max().map(|interval| self.timeout(interval));
-        Some(Changes {
-            part: None,
-            ttl: Some(timeout.unwrap_or(self.heartbeat_timeout)),
-            upserts: upserts.into_iter().collect(),
-            removals: removals.into_iter().collect(),
-        })
+        let ttl = timeout.unwrap_or(self.heartbeat_timeout);
+        Some(Changes::default().with_ttl(ttl).with_upserts(upserts).with_removals(removals))
     }
 
     /// Returns when to call [`Peers::poll_changes`] next.

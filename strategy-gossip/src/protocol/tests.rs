@@ -18,12 +18,10 @@ fn protection(kind: &str) -> Protection {
 fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
     let allow = allow.map(|network| vec![network.parse().unwrap()]);
     let mut protocol = Protocol::new(&Config { allow, ..Config::default() }, 1, now());
-    let local = LocalNode {
-        cluster: "blue".to_owned(),
-        name: Some("me@10.0.0.1".parse().unwrap()),
-        incarnation: 100,
-        ..LocalNode::default()
-    };
+    let local = LocalNode::default()
+        .with_cluster("blue".to_owned())
+        .with_name(Some("me@10.0.0.1".parse().unwrap()))
+        .with_incarnation(100);
     protocol.set_local(local, now().instant);
     protocol.set_protection(protection(kind), now().instant);
     protocol
@@ -31,7 +29,7 @@ fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
 
 fn named(name: &str, seed: u64, kind: &str) -> Protocol {
     let mut protocol = Protocol::new(&Config::default(), seed, now());
-    let local = LocalNode { cluster: "blue".to_owned(), name: name.parse().ok(), ..LocalNode::default() };
+    let local = LocalNode::default().with_cluster("blue".to_owned()).with_name(name.parse().ok());
     protocol.set_local(local, now().instant);
     protocol.set_protection(protection(kind), now().instant);
     protocol
@@ -174,8 +172,7 @@ fn a_new_node_is_answered_within_20_ms_and_a_known_one_is_not() {
 #[test]
 fn nothing_is_read_or_sent_until_the_secret_is_known() {
     let mut protocol = Protocol::new(&Config::default(), 1, now());
-    protocol
-        .set_local(LocalNode { name: Some("me@h".parse().unwrap()), ..LocalNode::default() }, now().instant);
+    protocol.set_local(LocalNode::default().with_name(Some("me@h".parse().unwrap())), now().instant);
     let datagram = protection("plain").seal_any(&alive("a@h", "", 5), 0);
     assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::Unreadable);
     assert!(protocol.poll_transmit(now()).is_empty() && protocol.poll_timeout().is_none());

@@ -174,15 +174,13 @@ impl Cluster {
         let Host { name, address, application, daemon, .. } = &self.hosts[host];
         let is_alone = daemon.as_ref().is_none_or(|daemon| daemon.connections.is_empty());
         let is_failing = application.is_failing || (self.options.needs_peers && is_alone);
-        LocalNode {
-            cluster: "shop".to_owned(),
-            name: Some(name.clone()),
-            incarnation: application.incarnation,
-            addresses: vec![address.to_string()],
-            leaving: application.is_draining,
-            failure: is_failing.then(|| "its check fails".to_owned()),
-            ..LocalNode::default()
-        }
+        LocalNode::default()
+            .with_cluster("shop".to_owned())
+            .with_name(Some(name.clone()))
+            .with_incarnation(application.incarnation)
+            .with_addresses(vec![address.to_string()])
+            .with_leaving(application.is_draining)
+            .with_failure(is_failing.then(|| "its check fails".to_owned()))
     }
 
     fn start_daemon(&mut self, host: usize) {

@@ -162,7 +162,7 @@ impl Daemon {
 
     /// Sets the local node, if it has changed.
     pub(crate) fn set_local(&mut self, local: LocalNode, now: Now) {
-        let local = LocalNode { monitored: self.membership.is_monitored(), ..local };
+        let local = local.with_monitored(self.membership.is_monitored());
         if self.local != local {
             self.local = local;
             self.publish_local(now);

@@ -170,12 +170,13 @@ fn check_connections(world: &World) {
     }
 }
 
-/// Whether a topology reports the node as leaving or not ready. Such a node is not connected again.
+/// Whether a topology reports the node as leaving or not ready. Such a node is not connected again. After a restart
+/// of the daemon, only the saved description may have that state.
 fn is_kept(world: &World, node: &NodeName) -> bool {
     let mut topologies = world.membership.topologies.values();
-    topologies.any(|topology| {
-        topology.get(node).is_some_and(|reported| reported.node().is_leaving() || !reported.node().is_ready())
-    })
+    let is_kept = |node: &crate::Node| node.is_leaving() || !node.is_ready();
+    world.membership.records.get(node).and_then(|record| record.description()).is_some_and(is_kept)
+        || topologies.any(|topology| topology.get(node).is_some_and(|reported| is_kept(reported.node())))
 }
 
 proptest! {

@@ -8,10 +8,10 @@ use crate::{
     connections::Reachability,
     discovery::Absence,
     event::{Event, EventKind},
+    health::Health,
     member::{Member, MemberState},
     name::NodeName,
     reason::Reason,
-    status::Health,
 };
 
 /// Checks rule 1: a node that leaves is removed immediately. Rule 8: a reported node is always accepted.

@@ -17,11 +17,11 @@ use super::{
 use crate::{
     backoff::Backoff,
     event::{Event, EventKind},
+    health::Health,
     member::MemberState,
     name::TopologyName,
     observation::{Liveness, Observation},
     reason::ReasonCode,
-    status::Health,
     time::Now,
     view::{Changes, Completeness, Report, View},
 };
@@ -340,6 +340,12 @@ impl Scenario {
     /// A source of heartbeats has listened for one interval.
     pub(super) fn listened(&mut self) {
         self.membership.set_health(&topology(), Health::Running, None, self.now());
+        self.follow();
+    }
+
+    pub(super) fn restart_strategy(&mut self) {
+        self.membership.strategy_stopped(&topology(), self.now());
+        self.membership.strategy_started(&topology(), self.now());
         self.follow();
     }
 

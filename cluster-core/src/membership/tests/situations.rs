@@ -6,11 +6,13 @@ use super::scenario::{
     Connect::{self, Beam, Tcp},
     Scenario, TTL,
 };
+use super::script::nodes;
 use crate::{
     event::EventKind,
+    health::Health,
     observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
     reason::ReasonCode,
-    status::Health,
+    view::{Changes, Report, View},
 };
 
 const NONE: Connect = Connect::None;
@@ -937,5 +939,47 @@ fn a_node_is_cut_off_for_2_s_in_each_5_s() {
         cluster.conclude("a/3", conclusion);
         cluster.answer_probes("a/3");
         cluster.check("a");
+    }
+}
+
+#[test]
+fn a_strategy_reports_a_node_as_silent() {
+    let mut cluster = Scenario::with_heartbeats(Connect::None, "");
+    let mut apply = |upserts, silent, expected| {
+        let changes = Changes { upserts: nodes(upserts), silent: nodes(silent), ..Changes::default() };
+        cluster.report(Report::Apply(changes));
+        cluster.wait(60);
+        cluster.check(expected);
+        cluster.code("a")
+    };
+    apply("a/2", "", "a");
+    // Neither an earlier start nor an unknown node changes anything.
+    apply("", "a/1 b", "a");
+    assert_eq!(apply("", "a", "a:down"), Some(ReasonCode::Silent));
+    apply("a/2", "a", "a");
+}
+
+#[test]
+fn a_node_dies_while_such_a_strategy_restarts() {
+    for restarts_daemon in [false, true] {
+        let mut cluster = Scenario::with_heartbeats(NONE, "");
+        let report = |cluster: &mut Scenario, upserts| {
+            cluster.report(Report::Reset(View::partial([])));
+            cluster.report(Report::Apply(Changes { upserts: nodes(upserts), ..Changes::default() }));
+            cluster.listened();
+        };
+        report(&mut cluster, "a b");
+        cluster.wait(600);
+        cluster.check("a b");
+        if restarts_daemon {
+            cluster.restart();
+        } else {
+            cluster.restart_strategy();
+        }
+        report(&mut cluster, "a");
+        cluster.wait(29);
+        cluster.check("a b");
+        cluster.wait(600);
+        cluster.check("a b:down");
     }
 }

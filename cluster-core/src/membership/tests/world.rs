@@ -22,11 +22,12 @@ use crate::{
     backoff::Backoff,
     event::{Event, EventKind},
     explanation::{ConnectionDetails, ReportDetails},
+    health::Health,
     member::Member,
     name::{NodeName, TopologyName},
     reason::Reason,
     snapshot::Snapshot,
-    status::{Health, TopologyStatus},
+    status::TopologyStatus,
     time::Now,
     view::{Changes, Completeness, Report, View},
 };
@@ -169,6 +170,7 @@ impl World {
                     ttl: ttl.map(Duration::from_secs),
                     upserts: nodes(upserts),
                     removals: nodes(removals),
+                    ..Changes::default()
                 };
                 self.report(name, Report::Apply(changes));
             }

@@ -105,7 +105,9 @@ pub(crate) fn topology() -> Topology {
         name: "gossip".parse().unwrap(),
         strategy: "gossip".to_owned(),
         plugin: Some("strategy-gossip".to_owned()),
+        isolation: cluster_client::Isolation::InProcess,
         connector: "none".to_owned(),
+        connector_isolation: None,
         status: TopologyStatus {
             health: Health::Degraded,
             reason: Some("no route to host".into()),

@@ -70,8 +70,10 @@ struct CrateTemplate {
     tests: &'static str,
     /// Configuration file of the daemon.
     cluster: &'static str,
-    /// Options with which `cluster-host discover` runs the new strategy.
-    config: Option<&'static str>,
+    /// Valid options, for `plugins test` and `discover`.
+    config: &'static str,
+    /// Whether `cluster-host discover` can run the example.
+    can_discover: bool,
 }
 
 const POLL: CrateTemplate = CrateTemplate {
@@ -80,7 +82,8 @@ const POLL: CrateTemplate = CrateTemplate {
     code: include_str!("../../../templates/poll/lib.rs"),
     tests: include_str!("../../../templates/poll/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.strategy"),
-    config: Some("{ host = \"localhost\" }"),
+    config: "{ host = \"localhost\" }",
+    can_discover: true,
 };
 const WATCH: CrateTemplate = CrateTemplate {
     word: "strategy",
@@ -88,7 +91,8 @@ const WATCH: CrateTemplate = CrateTemplate {
     code: include_str!("../../../templates/watch/lib.rs"),
     tests: include_str!("../../../templates/watch/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.strategy"),
-    config: Some("{ registry = \"127.0.0.1:7000\" }"),
+    config: "{ registry = \"127.0.0.1:7000\" }",
+    can_discover: true,
 };
 const REGISTRY: CrateTemplate = CrateTemplate {
     word: "strategy",
@@ -96,8 +100,9 @@ const REGISTRY: CrateTemplate = CrateTemplate {
     code: include_str!("../../../templates/registry/lib.rs"),
     tests: include_str!("../../../templates/registry/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.registry"),
+    config: "{ directory = \"/tmp\" }",
     // `discover` cannot give the plugin process access to the directory.
-    config: None,
+    can_discover: false,
 };
 const CONNECTOR: CrateTemplate = CrateTemplate {
     word: "connector",
@@ -105,7 +110,8 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
     code: include_str!("../../../templates/connector/lib.rs"),
     tests: include_str!("../../../templates/connector/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.connector"),
-    config: None,
+    config: "{ port = 9000 }",
+    can_discover: false,
 };
 
 const CARGO: &str = include_str!("../../../templates/cargo.toml.template");
@@ -132,9 +138,11 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let sdk = args.sdk.clone().or(checkout).unwrap_or_else(Sdk::of_this_version);
     let library = crate_name.replace('-', "_");
     let file = format!("lib{library}{DLL_SUFFIX}");
-    let attempt = match kind.config {
-        Some(config) => format!("cluster-host discover {} --plugins plugins --config '{config}'", args.name),
-        None => format!("cluster-host strategies {} --plugins plugins", args.name),
+    let test = format!("cluster-host plugins test target/debug/{file} --config '{}'", kind.config);
+    let attempt = if kind.can_discover {
+        format!("cluster-host discover {} --plugins plugins --config '{}'", args.name, kind.config)
+    } else {
+        format!("cluster-host strategies {} --plugins plugins", args.name)
     };
     let values = [
         ("@CRATE@", crate_name.as_str()),
@@ -142,7 +150,8 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         ("@WORD@", kind.word),
         ("@WHAT@", kind.what),
         ("@TRY@", &attempt),
-        ("@CONFIG@", kind.config.unwrap_or_default()),
+        ("@CONFIG@", kind.config),
+        ("@TEST@", &test),
         ("@RUST@", env!("CARGO_PKG_RUST_VERSION")),
         ("@SDK@", &sdk.dependency()),
         ("newcomer", args.name.as_str()),
@@ -166,6 +175,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let shown = directory.display();
     writeln!(out, "{shown}: a {} {}, ready to build. Next:", kind.word, args.name)?;
     writeln!(out, "  cd {shown} && cargo test && cargo build")?;
+    writeln!(out, "  {test}")?;
     writeln!(out, "  install -d plugins && install -m 644 target/debug/{file} plugins/")?;
     writeln!(out, "  {attempt}")?;
     if let Sdk::Version(version) = sdk {

@@ -18,7 +18,7 @@ use rustix::{
 use socket2::Socket;
 
 #[cfg(feature = "loader")]
-pub(crate) use self::sandbox::{confine, warn_if_unconfined};
+pub(crate) use self::sandbox::{confine, has_sandbox, system_paths, warn_if_unconfined};
 pub(crate) use self::sealed_copy::sealed_copy;
 
 /// Whether the files and the memory of a plugin process can be limited.
@@ -32,9 +32,9 @@ pub(crate) const RTLD_NODELETE: i32 = 0x1000;
 /// Group whose members can become root, and may therefore write to directories with plugins.
 pub(crate) const ADMIN_GROUP: Option<u32> = None;
 /// Place of a [`sealed_copy()`], for errors.
-pub(crate) const SEALED_COPY_PLACE: &str = "protected memory (memfd_create)";
+pub(crate) const SEALED_COPY_PLACE: &str = "protected memory, or to a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str =
-    "allow the system call memfd_create in the seccomp filter of cluster-host";
+    "allow the system call memfd_create, or set TMPDIR to a writable directory with free space";
 
 /// Returns the type and the permissions of a file.
 pub(crate) fn mode(stat: &Stat) -> u32 {

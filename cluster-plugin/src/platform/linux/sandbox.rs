@@ -58,8 +58,7 @@ fn restrict_files(
 ) -> Result<RulesetStatus, RulesetError> {
     let (read, write) = (AccessFs::from_read(LANDLOCK), AccessFs::from_all(LANDLOCK));
     let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
-    let system = SYSTEM_PATHS.into_iter().map(PathBuf::from).chain(resolver_directory());
-    let mut ruleset = allow(ruleset, system, read)?;
+    let mut ruleset = allow(ruleset, system_paths().into_iter(), read)?;
     ruleset = allow(ruleset, readable.iter().cloned(), read)?;
     ruleset = allow(ruleset, writable.iter().cloned(), write)?;
     ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
@@ -88,13 +87,19 @@ fn allow(
     Ok(ruleset)
 }
 
+/// Returns the paths that each plugin process may read.
+pub(crate) fn system_paths() -> Vec<PathBuf> {
+    SYSTEM_PATHS.into_iter().map(PathBuf::from).chain(resolver_directory()).collect()
+}
+
 /// Returns the directory of the real `resolv.conf`. The directory is allowed, because programs replace the
 /// file.
 fn resolver_directory() -> Option<PathBuf> {
     fs::canonicalize("/etc/resolv.conf").ok()?.parent().map(Path::to_owned)
 }
 
-fn has_landlock() -> bool {
+/// Whether the kernel has Landlock.
+pub(crate) fn has_sandbox() -> bool {
     let ruleset = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     ruleset.handle_access(AccessFs::Execute).and_then(Ruleset::create).is_ok()
 }
@@ -103,7 +108,7 @@ fn has_landlock() -> bool {
 pub(crate) fn warn_if_unconfined() {
     static LOGGED: Once = Once::new();
     LOGGED.call_once(|| {
-        if !has_landlock() {
+        if !has_sandbox() {
             warn!(
                 help = "use a kernel with Landlock, and allow the system calls landlock_*",
                 "Landlock is not available; plugin processes can open all files of their user"
@@ -132,7 +137,7 @@ mod tests {
         let thread = thread::spawn(move || {
             set_no_new_privs(true).unwrap();
             let status = restrict_files(&paths, &[], Some(&plugin)).unwrap();
-            assert_eq!(has_landlock(), status != RulesetStatus::NotEnforced);
+            assert_eq!(has_sandbox(), status != RulesetStatus::NotEnforced);
             let by_descriptor = format!("/proc/self/fd/{}", plugin.as_raw_fd());
             [allowed, by_descriptor.into(), other].map(|path| fs::read(path).is_ok())
         });
@@ -141,7 +146,7 @@ mod tests {
 
     #[test]
     fn only_allowed_files_and_the_plugin_can_be_read() {
-        let without_landlock = !has_landlock();
+        let without_landlock = !has_sandbox();
         let mut sealed_copy = File::from(memfd_create("plugin", MemfdFlags::CLOEXEC).unwrap());
         sealed_copy.write_all(b"text").unwrap();
         assert_eq!(readable(sealed_copy), [true, true, without_landlock]);

@@ -1,7 +1,7 @@
 //! Copies a file into memory and seals the copy.
 //!
-//! Other processes can write to a plugin file at any time. If the configuration lists the allowed contents,
-//! the file is therefore copied first, and the copy is checked and loaded. The kernel rejects every write to
+//! Other processes can write to a plugin file at any time. The file
+//! is therefore copied first, and the copy is checked and loaded. The kernel rejects every write to
 //! a sealed copy.
 
 use std::{
@@ -15,13 +15,18 @@ use rustix::{
     io::Errno,
 };
 
+use crate::private_copy::PrivateCopy;
+
 /// Maximum number of attempts to seal a copy. While a page of the copy is in use, the kernel waits 150 ms in
 /// each.
 const SEAL_ATTEMPTS_MAX: u32 = 20;
 
 /// Returns a copy of at most `bytes_max` bytes that no process can change.
 pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
-    let mut copy: File = memfd()?.into();
+    // A filter of system calls can refuse this. Then the copy is a file without a name, open only for reading.
+    let Ok(mut copy) = memfd().map(File::from) else {
+        return File::open(PrivateCopy::new(file, bytes_max)?.path());
+    };
     file.rewind()?;
     io::copy(&mut file.take(bytes_max), &mut copy)?;
     seal(&copy)?;

@@ -8,7 +8,7 @@ use super::*;
 
 #[track_caller]
 fn check(local: &str, config: Value, errors: &[&str]) {
-    let local = LocalNode { name: local.parse().ok(), ..LocalNode::default() };
+    let local = LocalNode::default().with_name(local.parse().ok());
     let found = match config::parse::<EpmdConfig>(config) {
         Ok(config) => Epmd::validate(&config, &local),
         Err(errors) => errors,

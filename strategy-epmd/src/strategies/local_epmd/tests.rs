@@ -56,7 +56,7 @@ fn uses_the_configured_host() {
     let runtime = runtime();
     let epmd = RealEpmd::start();
     let _a = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
-    let setting = TestOptions { local: LocalNode::default(), ..TestOptions::default() };
+    let setting = TestOptions::default().with_local(LocalNode::default());
     let host = setting.discover::<LocalEpmd>(json!({ "epmd_port": epmd.port, "host": "db1" })).unwrap();
     assert_eq!(names(&host.next_report().unwrap()), ["a@db1"]);
 }
@@ -77,7 +77,7 @@ fn reports_that_epmd_does_not_run() {
 #[test]
 fn reports_invalid_options() {
     let check = |local: &str, config: Value, errors: &[&str]| {
-        let local = LocalNode { name: local.parse().ok(), ..LocalNode::default() };
+        let local = LocalNode::default().with_name(local.parse().ok());
         let config = config::parse::<LocalEpmdConfig>(config).unwrap();
         let found = LocalEpmd::validate(&config, &local);
         assert_eq!(found.len(), errors.len(), "{found:?}");

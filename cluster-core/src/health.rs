@@ -1,0 +1,26 @@
+//! Health of a topology.
+
+use std::fmt;
+
+use crate::name::names;
+
+/// Health of a topology.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub enum Health {
+    /// The strategy has not reported yet.
+    Starting,
+    /// The strategy works.
+    Running,
+    /// The strategy or the connector has an error. The last members stay.
+    Degraded,
+    /// The source rejects the credentials or the permissions. The last members stay.
+    Denied,
+    /// The strategy has exited and does not restart.
+    Stopped,
+}
+
+names!(Health {
+    Starting => "starting", Running => "running", Degraded => "degraded", Denied => "denied", Stopped => "stopped",
+});

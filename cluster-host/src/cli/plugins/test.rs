@@ -1,0 +1,120 @@
+//! `cluster-host plugins test`: runs the conformance test in a process of its own, and prints its results.
+
+use std::{
+    io::{self, BufRead as _, BufReader, Write},
+    path::PathBuf,
+    process::{Child, Command, ExitCode, Stdio},
+    sync::mpsc::{self, Receiver, RecvTimeoutError},
+    thread,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use cluster_plugin::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
+use cluster_sdk::{Check, CheckResult};
+
+use crate::{
+    cli::{Exit, output::plain},
+    config, platform,
+};
+
+pub(super) const EXAMPLES: &str = "\
+The plugin runs with the rights of this user, outside of the sandbox. It announces no node, and connects none.
+The exit code is 1 if a check fails.
+
+Examples:
+  cluster-host plugins test target/debug/libstrategy_roster.so --config '{ path = \"nodes.txt\" }'
+  cluster-host plugins test libstrategy_dns.so dns --config @dns.toml";
+
+/// Variable that marks the process which runs the plugin.
+const WORKER: &str = "CLUSTER_HOST_TEST_WORKER";
+/// Beginning of a line with progress. All other output of that process is from the plugin.
+const PREFIX: &str = "\u{1e}progress ";
+
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct TestArgs {
+    /// Plugin file, written in any language
+    file: PathBuf,
+    /// Name of the strategy or connector to test [default: all of the plugin]
+    name: Option<String>,
+    /// Valid options: JSON, TOML, or @FILE [default: no options]
+    #[arg(long, value_name = "CONFIG", default_value = "{}", hide_default_value = true)]
+    config: String,
+}
+
+pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    let config =
+        config::inline(&args.config, &|name| std::env::var(name).ok()).map_err(|reason| anyhow!(reason))?;
+    if std::env::var_os(WORKER).is_some() {
+        test_conformance(&args.file, args.name.as_deref(), &config, &mut |progress| {
+            let line = format!("\n{PREFIX}{}\n", serde_json::json!(Some(progress)));
+            // Without a reader, the parent process has ended.
+            out.write_all(line.as_bytes()).and_then(|()| out.flush()).unwrap_or_default();
+        });
+        writeln!(out, "\n{PREFIX}null")?;
+        out.flush()?;
+        return Ok(Exit::Success.into());
+    }
+    let mut command = Command::new(platform::this_program()?);
+    command.args(["plugins", "test", "--config", &args.config, "--"]).arg(&args.file).args(&args.name);
+    command.env(WORKER, "1").stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut worker = command.spawn().context("cannot start the process of the test")?;
+    let printed = print_results(&mut worker, out);
+    // The plugin may have left threads behind.
+    drop(worker.kill().and_then(|()| worker.wait()));
+    let (passed, failed) = printed?;
+    writeln!(out, "{passed} passed, {failed} failed")?;
+    Ok(if failed == 0 { Exit::Success } else { Exit::Negative }.into())
+}
+
+/// Returns the numbers of the checks that have passed and failed.
+fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, usize)> {
+    let (progress, mut running, mut counts) = (follow(worker), "file".to_owned(), (0, 0));
+    loop {
+        let (check, is_last) = match progress.recv_timeout(CONFORMANCE_STEP_MAX) {
+            Ok(None) => return Ok(counts),
+            Ok(Some(Progress::Begun(name))) => {
+                running = name;
+                continue;
+            }
+            Ok(Some(Progress::Ended(check))) => (check, false),
+            Err(RecvTimeoutError::Timeout) => {
+                let text = format!(
+                    "`describe`, `validate`, `start` or `stop` has not returned for {CONFORMANCE_STEP_MAX:?}"
+                );
+                (Check::fail(&running, text, "move long work to the thread of the instance"), true)
+            }
+            Err(RecvTimeoutError::Disconnected) => {
+                let text = format!("the plugin has ended its process with {}", worker.wait()?);
+                (Check::fail(&running, text, "a plugin must not crash, abort or exit"), true)
+            }
+        };
+        let (word, count) =
+            if check.result == CheckResult::Pass { ("pass", &mut counts.0) } else { ("FAIL", &mut counts.1) };
+        *count += 1;
+        let help = check.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
+        writeln!(out, "{word}  {}", plain(&format!("{}: {}{help}", check.name, check.message)))?;
+        out.flush()?;
+        if is_last {
+            return Ok(counts);
+        }
+    }
+}
+
+/// Returns the progress of the worker, with `None` at its end. The output of the plugin goes to standard error.
+fn follow(worker: &mut Child) -> Receiver<Option<Progress>> {
+    let ((sender, progress), output) = (mpsc::channel(), worker.stdout.take());
+    thread::spawn(move || {
+        for line in
+            output.into_iter().flat_map(|output| BufReader::new(output).split(b'\n')).map_while(Result::ok)
+        {
+            match line.strip_prefix(PREFIX.as_bytes()).and_then(|json| serde_json::from_slice(json).ok()) {
+                Some(item) => sender.send(item).unwrap_or_default(),
+                None if line.is_empty() => {}
+                None => {
+                    writeln!(io::stderr(), "{}", plain(&String::from_utf8_lossy(&line))).unwrap_or_default();
+                }
+            }
+        }
+    });
+    progress
+}

@@ -1,0 +1,171 @@
+//! Conformance test: checks a plugin file against the rules of `docs/internals/abi.md`.
+//!
+//! The plugin runs in this process, so that a second start meets what the first one has left behind. A faulty
+//! plugin can end or block the process. So run the test in a process of its own.
+
+mod trial;
+
+use std::{fs::File, path::Path, time::Duration};
+
+use cluster_sdk::{
+    Check, ConfigError, ExportKind, LocalNode,
+    host::{Export, InstanceArgs, LoadedPlugin, PluginError},
+};
+use serde_json::{Value, json};
+
+use self::trial::Trial;
+use crate::{
+    error::LoadError,
+    inspect::{self, ExportId, InspectedPlugin, RejectReason, RejectedPlugin},
+    loader,
+};
+
+/// Longest time between two items of [`Progress`], unless the plugin blocks a call.
+pub const CONFORMANCE_STEP_MAX: Duration = Duration::from_secs(20);
+
+/// Progress of [`test_conformance`].
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub enum Progress {
+    /// The check with this name begins.
+    Begun(String),
+    /// That check has ended.
+    Ended(Check),
+}
+
+/// Failure of a check: what happened, and how to fix it.
+type Failure = (String, &'static str);
+
+/// Runs the checks, and passes on their progress.
+struct Runner<'a>(&'a mut dyn FnMut(Progress));
+
+/// Checks the strategies and connectors of a plugin file, or only those with a `name`. Each one receives `config`.
+/// No node is announced or connected.
+pub fn test_conformance(path: &Path, name: Option<&str>, config: &Value, progress: &mut dyn FnMut(Progress)) {
+    let mut runner = Runner(progress);
+    let Some((plugin, inspected)) = runner.check("file", || load(path)) else { return };
+    let Some(exports) = runner.check("description", || describe(plugin, &inspected, name)) else { return };
+    for export in exports {
+        let mut start = InstanceArgs::new(export.kind, &export.name, config.clone(), "test");
+        start.local = LocalNode::default().with_cluster("plugins-test".to_owned()).with_present(false);
+        start.local.name = "plugins-test@127.0.0.1".parse().ok();
+        runner.check_export(plugin, &export, &start);
+    }
+}
+
+impl Runner<'_> {
+    fn check_export(&mut self, plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> Option<()> {
+        let name = |check: &str| format!("{}: {check}", export.name);
+        self.check(&name("bad options"), || bad_options(plugin, export, start));
+        self.check(&name("options"), || options(plugin, start))?;
+        let trial = self.check(&name("start"), || Trial::start(plugin, start))?;
+        self.check(&name("heartbeats"), || trial.count_heartbeats());
+        self.check(&name("stop"), || trial.stop())?;
+        self.check(&name("second start"), || {
+            let (trial, text) = Trial::start(plugin, start)?;
+            trial.stop().map(|_| ((), text))
+        })
+    }
+
+    /// Runs a check, which returns a value and a description if it passes.
+    fn check<T>(&mut self, name: &str, check: impl FnOnce() -> Result<(T, String), Failure>) -> Option<T> {
+        self.0(Progress::Begun(name.to_owned()));
+        let (value, check) = match check() {
+            Ok((value, text)) => (Some(value), Check::pass(name, text)),
+            Err((text, help)) => (None, Check::fail(name, text, help)),
+        };
+        self.0(Progress::Ended(check));
+        value
+    }
+}
+
+/// Loads a copy of the file. The permissions of a file that the user names do not matter.
+fn load(path: &Path) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
+    let rejected = |reason| LoadError::from(RejectedPlugin { path: path.to_owned(), reason });
+    let loaded = (|| {
+        if loader::is_static_program() {
+            return Err(rejected(RejectReason::StaticProgram));
+        }
+        let file = File::open(path).map_err(|error| rejected(RejectReason::Unreadable(error)))?;
+        let (copy, inspected) = inspect::inspect_copy(&file, path).map_err(rejected)?;
+        Ok((loader::load_open_file(copy, &inspected)?, inspected))
+    })();
+    let (plugin, inspected) =
+        loaded.map_err(|error| (error.to_string(), "the daemon would reject this file"))?;
+    let manifest = &inspected.manifest;
+    let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
+    Ok(((plugin, inspected), text))
+}
+
+fn describe(
+    plugin: LoadedPlugin,
+    inspected: &InspectedPlugin,
+    name: Option<&str>,
+) -> Result<(Vec<Export>, String), Failure> {
+    let help = "let `describe` write a JSON list with kind, name and schema of each export in the handshake";
+    let mut exports = plugin.describe().map_err(|error| (error.to_string(), help))?;
+    let described: Vec<_> =
+        exports.iter().map(|it| ExportId { kind: it.kind, name: it.name.clone() }).collect();
+    let declared = &inspected.manifest.exports;
+    if let Some(export) = declared.iter().find(|export| !described.contains(export)) {
+        return Err((format!("the {export} is not described"), help));
+    }
+    if let Some(export) = described.iter().find(|export| !declared.contains(export)) {
+        return Err((format!("the {export} is not in the handshake"), help));
+    }
+    if let Some(export) = exports.iter().find(|export| !export.schema.is_object()) {
+        return Err((format!("the {} {} has no schema", export.kind, export.name), help));
+    }
+    let text = described.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    exports.retain(|export| name.is_none_or(|name| export.name == name));
+    if exports.is_empty() {
+        return Err((format!("the plugin has only: {text}"), "pass one of these names, or none"));
+    }
+    Ok((exports, text))
+}
+
+/// Checks that `validate` and `start` refuse configs that contradict the schema of the export.
+fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> Result<((), String), Failure> {
+    let has_required =
+        export.schema.get("required").and_then(Value::as_array).is_some_and(|it| !it.is_empty());
+    let mut configs = vec![("a number as the config".to_owned(), json!(42))];
+    configs.extend(has_required.then(|| ("a config without its required options".to_owned(), json!({}))));
+    for (key, schema) in export.schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
+        let kind = schema.get("type").and_then(Value::as_str);
+        if let (Some("string" | "integer" | "number" | "boolean"), Value::Object(mut config)) =
+            (kind, start.config.clone())
+        {
+            config.insert(key.clone(), json!([[]]));
+            configs.push((format!("a list as the option `{key}`"), config.into()));
+        }
+    }
+    for (what, config) in &configs {
+        match plugin.validate(export.kind, &export.name, config, &start.local) {
+            Ok(errors) | Err(PluginError::Config(errors)) if !errors.is_empty() => {}
+            Ok(_) => {
+                return Err((format!("`validate` accepts {what}"), "write an error for each wrong option"));
+            }
+            Err(error) => {
+                return Err((
+                    format!("`validate` fails for {what}: {error}"),
+                    "write a list of errors instead",
+                ));
+            }
+        }
+    }
+    let mut bad = start.clone();
+    bad.config = json!(42);
+    Trial::refuse(plugin, &bad)?;
+    Ok(((), format!("wrong configs are refused: {}", configs.len())))
+}
+
+fn options(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<((), String), Failure> {
+    let help = match start.kind {
+        ExportKind::Strategy => "pass the name of the strategy, and valid options with --config",
+        ExportKind::Connector => "pass the name of the connector, and valid options with --config",
+    };
+    let errors = plugin.validate(start.kind, &start.name, &start.config, &start.local);
+    match errors.map_err(|error| (error.to_string(), help))?.as_slice() {
+        [] => Ok(((), "the given config is valid".to_owned())),
+        errors => Err((errors.iter().map(ConfigError::to_string).collect::<Vec<_>>().join("; "), help)),
+    }
+}

@@ -1,0 +1,250 @@
+//! One start of a strategy or connector in the conformance test, with a record of its calls.
+
+use std::{
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::Duration,
+};
+
+use cluster_sdk::{
+    ExportKind, Operation, Report, ReportError, StopReason,
+    abi::table::Code,
+    host::{
+        Call, CallDecoder, Exit, ExitKind, HostCallbacks, InstanceArgs, InstanceStatus, LoadedPlugin,
+        LogRecord, OperationOutcome, PluginError, RawHostCalls, RunningInstance,
+    },
+};
+
+use super::Failure;
+
+/// Time for the first result. It is the default of `cluster-host discover`.
+const START_WITHIN: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of heartbeats that must arrive after the first result, and their time. The daemon allows 10 s for each.
+const HEARTBEATS: u32 = 3;
+const HEARTBEATS_WITHIN: Duration = Duration::from_secs(10);
+/// Time that the daemon gives an instance to stop.
+const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// Attempts to free an instance that has ended, and the time between them.
+const DESTROY_ATTEMPTS: u32 = 200;
+const DESTROY_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) struct Trial {
+    instance: RunningInstance,
+    record: Arc<Record>,
+}
+
+#[derive(Default)]
+struct Record {
+    calls: Mutex<Calls>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Calls {
+    heartbeats: u32,
+    /// Description of the first report, problem or completed operation.
+    result: Option<String>,
+    has_list: bool,
+    /// First call that breaks a rule.
+    violation: Option<Failure>,
+    exit: Option<Exit>,
+}
+
+/// Records the calls that the decoder does not pass on.
+struct Recorder {
+    decoder: CallDecoder,
+    record: Arc<Record>,
+}
+
+impl Trial {
+    /// Starts an instance, and waits for its first result.
+    pub(super) fn start(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(Self, String), Failure> {
+        let trial = Self::new(plugin, start).map_err(|error| {
+            (format!("`start` does not return OK: {error}"), "each start with a valid config must succeed")
+        })?;
+        trial.instance.update(&start.local);
+        if start.kind == ExportKind::Connector {
+            // A connector that has ended is reported below.
+            trial.instance.submit(1, &Operation::List, START_WITHIN).unwrap_or_default();
+        }
+        let calls = trial.record.wait(START_WITHIN, |calls| calls.result.is_some());
+        calls.require_running()?;
+        let help = if calls.heartbeats < HEARTBEATS {
+            "the thread of the instance is blocked; in Rust, move blocking work to `spawn_blocking`"
+        } else {
+            "report nodes, an empty partial list or a problem; a connector must complete each operation"
+        };
+        let result =
+            calls.result.clone().ok_or_else(|| (format!("no result within {START_WITHIN:?}"), help))?;
+        drop(calls);
+        Ok((trial, result))
+    }
+
+    /// Checks that a start with a wrong config fails.
+    pub(super) fn refuse(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(), Failure> {
+        let Ok(trial) = Self::new(plugin, start) else { return Ok(()) };
+        drop(trial.stop());
+        Err((
+            "`start` accepts a number as the config".to_owned(),
+            "return INVALID for each config that `validate` refuses",
+        ))
+    }
+
+    fn new(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<Self, PluginError> {
+        let record = Arc::new(Record::default());
+        let decoder = CallDecoder::new(Arc::<Record>::clone(&record));
+        let recorder = Arc::new(Recorder { decoder, record: Arc::clone(&record) });
+        Ok(Self { instance: plugin.start_with(start, Some(HEARTBEAT_INTERVAL), recorder)?, record })
+    }
+
+    pub(super) fn count_heartbeats(&self) -> Result<((), String), Failure> {
+        let before = self.record.lock().heartbeats;
+        let calls = self.record.wait(HEARTBEATS_WITHIN, |calls| calls.heartbeats - before >= HEARTBEATS);
+        calls.require_running()?;
+        match calls.heartbeats - before {
+            HEARTBEATS.. => Ok(((), "they continue while the instance runs".to_owned())),
+            count => Err((
+                format!(
+                    "{count} heartbeats in {HEARTBEATS_WITHIN:?}, but heartbeat_ms is {}",
+                    HEARTBEAT_INTERVAL.as_millis()
+                ),
+                "call `heartbeat` at that interval; in Rust, move blocking work to `spawn_blocking`",
+            )),
+        }
+    }
+
+    /// Stops the instance, and frees it.
+    pub(super) fn stop(self) -> Result<((), String), Failure> {
+        let Self { mut instance, record } = self;
+        // With the same deadline, the SDK would hide an instance that ignores the stop.
+        instance.stop(StopReason::Restart, 2 * STOP_WITHIN);
+        let exit = record.wait(STOP_WITHIN, |calls| calls.exit.is_some()).exit.clone();
+        let help = "end the work when the instance is stopped, and call `exited`";
+        let exit =
+            exit.ok_or_else(|| (format!("the instance has not ended {STOP_WITHIN:?} after `stop`"), help))?;
+        if exit.kind == ExitKind::Panicked {
+            return Err((format!("the instance {exit}"), help));
+        }
+        for _ in 0..DESTROY_ATTEMPTS {
+            match instance.try_destroy() {
+                Ok(()) => {
+                    return record
+                        .lock()
+                        .violation
+                        .take()
+                        .map_or_else(|| Ok(((), "it ends in time".to_owned())), Err);
+                }
+                Err(busy) => instance = busy,
+            }
+            thread::park_timeout(DESTROY_INTERVAL);
+        }
+        Err(("`destroy` does not return OK after `exited`".to_owned(), "end all threads of the instance"))
+    }
+}
+
+impl Calls {
+    fn require_running(&self) -> Result<(), Failure> {
+        let help = "the test needs an instance that keeps running; pass --config with a source that works";
+        let ended = self.exit.as_ref().map(|exit| (format!("the instance has ended: {exit}"), help));
+        self.violation.clone().or(ended).map_or(Ok(()), Err)
+    }
+}
+
+impl Record {
+    fn lock(&self) -> MutexGuard<'_, Calls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Calls)) {
+        change(&mut self.lock());
+        self.changed.notify_all();
+    }
+
+    /// Waits for a condition, a violation, the end of the instance, or the end of a time.
+    fn wait(&self, within: Duration, is_done: impl Fn(&Calls) -> bool) -> MutexGuard<'_, Calls> {
+        let is_waiting = |calls: &mut Calls| !is_done(calls) && calls.exit.is_none();
+        self.changed
+            .wait_timeout_while(self.lock(), within, is_waiting)
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+    }
+
+    fn set_result(&self, text: String) {
+        self.update(|calls| _ = calls.result.get_or_insert(text));
+    }
+
+    fn violate(&self, text: String, help: &'static str) {
+        self.update(|calls| {
+            calls.result.get_or_insert_default();
+            calls.violation.get_or_insert((text, help));
+        });
+    }
+}
+
+impl HostCallbacks for Record {
+    fn log(&self, _: &LogRecord<'_>) {}
+
+    fn report(&self, report: Report) -> Result<(), ReportError> {
+        let (nodes, is_list) = match &report {
+            Report::Reset(view) => (&view.nodes, true),
+            Report::Apply(changes) => (&changes.upserts, false),
+        };
+        self.lock().has_list |= is_list;
+        let has_list = self.lock().has_list;
+        if let Some(error) = nodes.iter().find_map(|record| record.to_node().err()) {
+            self.violate(format!("the daemon would refuse its report: {error}"), "report only valid nodes");
+        } else if has_list {
+            self.set_result(format!("its first report has nodes: {}", nodes.len()));
+        } else {
+            self.violate(
+                "it reports changes before its first list".to_owned(),
+                "begin with a list, which may be partial",
+            );
+        }
+        Ok(())
+    }
+
+    fn status(&self, status: InstanceStatus) {
+        if let Some(reason) = status.reason {
+            self.set_result(format!("it runs, and is {}: {reason}", status.health));
+        }
+    }
+
+    fn completed(&self, _: u64, _: OperationOutcome) {
+        self.set_result("it completes an operation".to_owned());
+    }
+
+    fn exited(&self, exit: Exit) {
+        self.update(|calls| calls.exit = Some(exit));
+    }
+}
+
+impl RawHostCalls for Recorder {
+    fn call(&self, call: Call<'_>) -> Code {
+        if self.decoder.has_exited() {
+            self.record
+                .violate("it calls the daemon after `exited`".to_owned(), "make `exited` the last call");
+        } else if call == Call::Heartbeat {
+            self.record.update(|calls| calls.heartbeats = calls.heartbeats.saturating_add(1));
+        }
+        let code = self.decoder.call(call);
+        if [Code::MALFORMED, Code::OUT_OF_ORDER, Code::TOO_LARGE].contains(&code) {
+            let help = "send begin, chunks of complete records, and commit";
+            self.record.violate(format!("the daemon refuses its report with the code {}", code.0), help);
+        }
+        code
+    }
+
+    fn expect(&self, op: u64) {
+        self.decoder.expect(op);
+    }
+
+    fn forget(&self, op: u64) -> bool {
+        self.decoder.forget(op)
+    }
+
+    fn has_exited(&self) -> bool {
+        self.decoder.has_exited()
+    }
+}
