@@ -257,7 +257,7 @@ handle_info({nodedown, Node, Info}, State) ->
     send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info), State)}, State),
     %% A visitor also reports a node that is really dead.
     case maps:find(atom_to_binary(Node, utf8), State#state.members) of
-        {ok, #{state := Seen}} when Seen =/= down -> cluster_host_visitors:log(Node, State#state.members);
+        {ok, #{<<"state">> := Seen}} when Seen =/= <<"down">> -> cluster_host_visitors:log(Node, State#state.members);
         _ -> ok
     end,
     {noreply, set_suspect(atom_to_binary(Node, utf8), true, State)};
