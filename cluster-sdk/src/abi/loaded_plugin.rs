@@ -161,6 +161,7 @@ impl LoadedPlugin {
     }
 
     /// Returns a plugin of the same build, which needs no check.
+    #[cfg_attr(not(feature = "testing"), expect(dead_code, reason = "only `TestHost` needs it"))]
     pub(crate) fn of_this_build<P: Plugin>() -> Self {
         Self { table: PluginFunctions::<P>::TABLE }
     }
