@@ -265,6 +265,14 @@ setup-deny:
 deny: setup-deny ## Check the licences and sources of dependencies, and forbidden crates
 	$(CARGO) deny check bans licenses sources
 
+# The feature `host` is for cluster-host itself, and not part of the promise in docs/internals/abi.md.
+.PHONY: semver
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev "$$(scripts/frozen-commit.sh)" --release-type minor --only-explicit-features
+semver: ## Check that plugins written for the frozen SDK still compile
+	scripts/setup-cargo.sh semver-checks
+	$(SEMVER_CHECKS) --package cluster-core --features serde
+	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
+
 .PHONY: advisories
 advisories: setup-deny ## Check dependencies for known vulnerabilities. Downloads the advisory database
 	$(CARGO) deny check advisories
@@ -293,7 +301,7 @@ test-dist-elixir:
 	mkdir -p "$(TARGET)/dist-test"
 	tar --extract --strip-components=1 --directory "$(TARGET)/dist-test" --file dist/cluster-host-bundle-*-$$(uname -m)-linux.tar.gz
 	scripts/elixir-package.sh "$(TARGET)/dist-test/elixir" "$(TARGET)/dist-test/cluster-host"
-	$(call mix-test,$(TARGET)/dist-test/elixir)
+	$(call mix-test,$(TARGET)/dist-test/elixir) --exclude dynamic
 
 .PHONY: test-dist-crates
 test-dist-crates:

@@ -23,6 +23,7 @@ mod exits;
 mod failure_detector;
 mod faults;
 mod formation;
+mod frozen;
 mod gossip_wire;
 mod guide;
 mod hooks;

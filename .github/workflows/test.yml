@@ -19,14 +19,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [test, lint, test-long, test-real]
+        set: [test, lint, semver, test-long, test-real]
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: { persist-credentials: false }
+        with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/debian
+      - run: git config --global --add safe.directory "$PWD"
       - run: make ${{ matrix.set }} STRICT=1
 
   macos:
