@@ -9,6 +9,7 @@ import argparse
 import multiprocessing
 import os
 import random
+import subprocess
 import sys
 import tempfile
 import time
@@ -98,6 +99,11 @@ def death(run):
     run.mesh.isolate(victims := run.take())
     run.mesh.kill(victims[0])
     run.await_closing()
+    # An open socket would deliver its data after an outage. OTP 29.0.1 keeps that of TLS for some seconds.
+    [process] = run.mesh.process_ids(run.healthy[0], with_daemon=False)
+    sockets = f"nsenter -t {process} -n ss -Htn state established dst 10.9.0.{victims[0] + 1} and sport != 7950 and dport != 7950"
+    if not wait_until(2, lambda: not subprocess.check_output(sockets.split())):
+        run.problems.append("a socket is still open")
     run.mesh.repair()
     run.mesh.start(victims[0])
     run.mesh.send_traffic(victims)

@@ -41,11 +41,13 @@ close(Nodes) ->
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
     %% With lingering, the kernel would deliver the reports of these losses after the outage.
     Options = [{active, false}, {linger, {true, 0}}],
-    each([fun() -> [inet:setopts(Socket, Options) || Socket <- sockets(It)] end || It <- Controllers], ?STEP_MS_MAX),
+    Sockets = [Socket || {ok, Found} <- each([fun() -> sockets(It) end || It <- Controllers], ?STEP_MS_MAX), Socket <- Found],
+    each([fun() -> inet:setopts(Socket, Options) end || Socket <- Sockets], ?STEP_MS_MAX),
     timer:sleep(?UNREAD_MS),
     %% A node that closes all connections in this way reports no loss. OTP 25.1 has added the function.
     nodes() -- Nodes =:= [] andalso each([fun() -> apply(global, disconnect, []) end], ?STEP_MS_MAX),
-    lists:foreach(fun(Controller) -> exit(Controller, kill) end, Controllers).
+    %% TLS would keep its socket for some seconds.
+    lists:foreach(fun(It) -> exit(It, kill) end, Controllers ++ Sockets).
 
 %% With TLS, a process controls the connection, and another child of its supervisor owns the socket.
 sockets(Controller) when is_port(Controller) ->
