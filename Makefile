@@ -222,6 +222,11 @@ ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulate
 	$(CARGO) fmt --check; \
 	$(CARGO) clippy --locked --all-targets -- --deny warnings; \
 	$(CARGO) test --locked; \
+	export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=a AWS_EC2_METADATA_DISABLED=true; \
+	plugin=$$CARGO_TARGET_DIR/debug/deps/libstrategy_ec2.so; \
+	options="name = 'a@{ip}', regions = ['eu-west-1'], endpoint = 'http://127.0.0.1:1'"; \
+	"$$CLUSTER_HOST" plugins test "$$plugin" ec2 --config "{ $$options, auto_scaling_groups = ['a'] }"; \
+	"$$CLUSTER_HOST" plugins test "$$plugin" ecs --config "{ $$options, cluster = 'a', service = 'a' }"; \
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: reference

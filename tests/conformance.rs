@@ -35,12 +35,16 @@ fn assert_fails(change: (&str, &str), failure: &str) {
 #[test]
 fn our_strategies_conform() {
     let gossip = format!("port = {}, multicast_if = '127.0.0.1'", free_port());
+    let service = "service = 'shop', nameservers = ['127.0.0.1:1']";
     for (file, name, config) in [
         (host::BASIC, "file", "path = '/dev/null'"),
         (host::BASIC, "exec", "command = ['true']"),
         (host::BASIC, "http", "url = 'http://127.0.0.1:1'"),
         (host::DNS, "dns", "query = 'shop.test', node_basename = 'a', nameservers = ['127.0.0.1:1']"),
         (host::EPMD, "epmd", "hosts = ['a@127.0.0.1']"),
+        (host::DNS, "kubernetes_dns", &format!("{service}, application_name = 'a'")),
+        (host::DNS, "kubernetes_dns_srv", &format!("{service}, application_name = 'a', namespace = 'n'")),
+        (host::EPMD, "erlang_hosts", ""),
         (host::EPMD, "local_epmd", ""),
         (host::GOSSIP, "gossip", &gossip),
         (host::GOSSIP, "authenticated_gossip", &format!("{gossip}, secret = '{}'", "s".repeat(32))),

@@ -15,7 +15,7 @@ use crate::{
     message::{Body, Conclusion, Description, Message, NodeId},
     options::Options,
     output::Output,
-    peers::{Connection, Peer, Peers, WITNESSES, around},
+    peers::{ConnectionAge, Peer, Peers, WITNESSES, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
 };
@@ -524,7 +524,7 @@ impl Detector {
         let dead =
             around(self.peers.dead(), self.dead_position).chain(self.peers.dead().first().copied()).next();
         self.dead_position = dead.unwrap_or(self.id);
-        self.test_port_of_unreachable(self.dead_position, Connection::New);
+        self.test_port_of_unreachable(self.dead_position, ConnectionAge::New);
         self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
     }
 

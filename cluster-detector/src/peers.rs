@@ -34,16 +34,16 @@ pub(crate) struct Peer {
     pub(crate) has_left: bool,
     /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
     pub(crate) is_restored: bool,
-    pub(crate) connection: Connection,
+    pub(crate) connection: ConnectionAge,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
     version: u64,
 }
 
-/// Connection of the local node to a peer, which its connector holds.
+/// Age of the connection that a connector holds to a peer, compared with the last conclusion about that peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Connection {
+pub(crate) enum ConnectionAge {
     /// A connection may exist that is older than the last conclusion. It may be dead without a sign.
     Old,
     None,
@@ -90,11 +90,11 @@ impl Peer {
     }
 
     pub(crate) fn set_connected(&mut self, is_connected: bool) {
-        let is_new = self.is_dead() && self.connection != Connection::Old;
+        let is_new = self.is_dead() && self.connection != ConnectionAge::Old;
         self.connection = match (is_connected, is_new) {
-            (false, _) => Connection::None,
-            (true, false) => Connection::Old,
-            (true, true) => Connection::New,
+            (false, _) => ConnectionAge::None,
+            (true, false) => ConnectionAge::Old,
+            (true, true) => ConnectionAge::New,
         };
     }
 
@@ -241,7 +241,7 @@ impl Peers {
             incarnation: None,
             has_left: false,
             is_restored: false,
-            connection: Connection::Old,
+            connection: ConnectionAge::Old,
             liveness: None,
             version: 0,
         })
@@ -262,7 +262,7 @@ impl Peers {
         }
         self.digest.replace(id.0, peer.version, version);
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
-        peer.set_connected(peer.connection != Connection::None);
+        peer.set_connected(peer.connection != ConnectionAge::None);
         // The node may run on without its daemon.
         peer.is_guarded &= liveness != Liveness::Stopped;
         for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {

@@ -35,7 +35,7 @@ test(Timeout) ->
     end.
 
 %% Closes connections. If a node returns now, it reports the first closing to the nodes that still listen to it. So
-%% all nodes stop reading first, which no node notices. This avoids `net_kernel`, which hung in tests with OTP 29.0.1.
+%% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which hung in tests with OTP 29.0.1.
 -spec close([node()]) -> ok.
 close(Nodes) ->
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],

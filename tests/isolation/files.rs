@@ -1,6 +1,6 @@
 //! Files change while a plugin runs: the plugin itself, and those that its configuration names.
 
-use std::{fs, os::unix::fs::symlink, path::Path};
+use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use super::confinement::has_landlock;
 use crate::{
@@ -33,6 +33,51 @@ fn a_plugin_can_be_overwritten_while_it_runs() {
         fs::write(&plugin, fs::read(next).unwrap()).unwrap();
         host.wait_up(&["b@h", "c@h"]);
         assert_eq!(host.topology("hall")["restarts"], 0, "{}", host.log());
+    }
+}
+
+#[test]
+fn without_memfd_a_private_copy_is_loaded() {
+    for isolation in ["in-process", "process"] {
+        let (plugins, directory) = (Plugins::with(&[]), private_directory());
+        let (plugin, at) = (c_strategy::build(&plugins, &[]), |name| directory.path().join(name));
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/isolation/without_memfd.c");
+        assert!(Command::new("cc").args([source, "-o"]).arg(at("filter")).status().unwrap().success());
+        fs::write(at("nodes"), "a@h").unwrap();
+        let host = Host::start(Launch {
+            config: c_strategy::config(at("nodes").to_str().unwrap())
+                + &format!("opts.isolation = '{isolation}'"),
+            plugins: plugins.path().to_owned(),
+            starter: vec![at("filter").to_str().unwrap().to_owned()],
+            ..Launch::default()
+        });
+        host.wait_up(&["a@h"]);
+        let process = super::children(&host).pop().unwrap_or_else(|| host.pid());
+        assert!(fs::read_to_string(format!("/proc/{process}/maps")).unwrap().contains("/plugin (deleted)"));
+        fs::write(&plugin, "").unwrap();
+        fs::write(at("nodes"), "a@h b@h").unwrap();
+        host.wait_up(&["a@h", "b@h"]);
+    }
+}
+
+/// Otherwise, a plugin that replaces a file of its own would restart without end.
+#[test]
+fn a_new_file_in_an_allowed_directory_causes_no_restart() {
+    for option in ["read", "write"] {
+        let (plugins, directory) = (Plugins::with(&[]), private_directory());
+        c_strategy::build(&plugins, &[]);
+        let (nodes, new) = (directory.path().join("nodes"), directory.path().join("new"));
+        fs::write(&nodes, "").unwrap();
+        let host =
+            start(&plugins, &nodes, &format!("opts.isolation.process.{option} = [{:?}]", directory.path()));
+        // The plugin reads once per second, and the daemon looks for new files as often.
+        let names = ["a@h", "b@h", "c@h", "d@h"];
+        for count in 1..=names.len() {
+            fs::write(&new, names[..count].join(" ")).unwrap();
+            fs::rename(&new, &nodes).unwrap();
+            host.wait_up(&names[..count]);
+        }
+        assert!(!host.log().contains("plugin process restarts"), "{}", host.log());
     }
 }
 

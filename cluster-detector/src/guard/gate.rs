@@ -35,7 +35,7 @@ pub(super) struct Gate {
 struct Dial {
     is_new: bool,
     deadline: Instant,
-    /// What the last poll has found.
+    /// Stale connection that the last poll has found, as a sentence.
     obstacle: Option<String>,
 }
 

@@ -30,7 +30,7 @@ use self::{gate::Gate, poll::Poll, vote::Vote};
 use crate::{
     detector::{Detector, HEARTBEAT_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
-    peers::Connection,
+    peers::ConnectionAge,
 };
 
 /// Copies of each message. They are sent together, because a late copy would describe an earlier state.
@@ -43,7 +43,7 @@ const REQUESTS_MAX: usize = 4_096;
 pub enum GuardOutput {
     /// Ping all connections with this time limit, and pass the result to [`Guard::handle_test`].
     Test(Duration),
-    /// Close the connections to these nodes immediately.
+    /// Close the connections to these nodes. The other voters receive the same order.
     Close(Vec<NodeName>),
     /// Log why the connection to an unreachable node stays open.
     Kept(NodeName, Reason),
@@ -176,7 +176,7 @@ impl Guard {
     pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
         self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
         for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
-            detector.test_port_of_unreachable(NodeId::of(&name), Connection::None);
+            detector.test_port_of_unreachable(NodeId::of(&name), ConnectionAge::None);
         }
         self.count_votes(detector, now);
         self.end_poll(detector, now);

@@ -111,7 +111,7 @@ impl Vote {
                 node.connection = Connection::Absent;
             }
         }
-        // The leader may know a node that this daemon does not. This daemon would not let its dials wait.
+        // Next to an outsider, no dial of this daemon waits. So it objects, also if the leader knows that node.
         let has_veto = self.outsider(&detector.peers, test, now).is_some();
         let is_closing = |name: &NodeName| {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()

@@ -137,7 +137,7 @@ pub async fn test_connections(limit: Duration) -> Result<(Vec<NodeName>, Vec<Nod
     }
 }
 
-/// Lets the parent process close its connections to these nodes immediately.
+/// Lets the parent process close its connections to these nodes.
 pub fn close_connections(nodes: &[NodeName]) {
     let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
     // Without a thread, Erlang's tick closes the connections.

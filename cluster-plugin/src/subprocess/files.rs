@@ -67,8 +67,13 @@ impl Files {
 
     /// Returns all paths below which the process may read.
     fn allowed(&self) -> Vec<PathBuf> {
-        let writable = self.write.iter().map(|(path, _)| path.clone()).collect();
-        [self.readable(), platform::system_paths(), writable].concat()
+        [self.readable(), self.granted()].concat()
+    }
+
+    /// Returns the paths that the process may read even if its configuration does not name them.
+    fn granted(&self) -> Vec<PathBuf> {
+        let listed = self.read.iter().chain(&*self.write).map(|(path, _)| path.clone());
+        listed.chain(platform::system_paths()).collect()
     }
 
     /// Waits until the process has lost its access to a path, and returns the path.
@@ -86,10 +91,11 @@ impl Files {
         std::future::pending().await
     }
 
-    /// Returns a path that is now another file. A missing file needs no new rule.
+    /// Returns a path that is now another file. A missing file needs no new rule, nor does one in an allowed directory.
     pub(super) fn replaced(&self) -> Option<PathBuf> {
         let is_new = |(path, before): &(PathBuf, _)| identity(path).filter(|now| Some(*now) != *before);
         let named = self.named.iter().take(WATCHED_MAX).filter(|entry| is_file(is_new(entry)));
+        let named = named.filter(|(path, _)| !is_within(path, &self.granted()));
         let listed = self.read.iter().chain(&*self.write).filter(|entry| is_new(entry).is_some());
         named.chain(listed).map(|(path, _)| path.clone()).next()
     }

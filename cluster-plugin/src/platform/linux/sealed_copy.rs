@@ -1,8 +1,7 @@
 //! Copies a file into memory and seals the copy.
 //!
-//! Other processes can write to a plugin file at any time. The file
-//! is therefore copied first, and the copy is checked and loaded. The kernel rejects every write to
-//! a sealed copy.
+//! Other processes can write to a plugin file at any time. The file is therefore copied first, and the copy is
+//! checked and loaded. The kernel rejects every write to a sealed copy.
 
 use std::{
     fs::File,
