@@ -42,6 +42,11 @@ impl ConnectedNodes {
         self.connected.contains_key(node)
     }
 
+    /// Whether a node is connected or requested.
+    pub(super) fn is_known(&self, node: &NodeName) -> bool {
+        self.is_connected(node) || self.requested.contains(node)
+    }
+
     /// Returns the reported connections.
     pub(super) fn reported(&self) -> Vec<NodeName> {
         self.connected

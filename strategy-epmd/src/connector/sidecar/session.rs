@@ -294,7 +294,7 @@ impl Session {
             let is_silent =
                 matches!(error, DialError::Timeout { .. } | DialError::Epmd(EpmdError::Timeout { .. }));
             self.pauses.borrow_mut().set_suspect(node, is_silent);
-            let is_known = |other: &NodeName| other == self.name() || self.nodes.borrow().is_connected(other);
+            let is_known = |other: &NodeName| other == self.name() || self.nodes.borrow().is_known(other);
             return Err(reason_with_names(&error, &self.info.dialer, node, is_known).await);
         }
         if self.disconnect_risk().is_some() {
