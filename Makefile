@@ -15,6 +15,7 @@ PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
+REAL_SERVERS := $(abspath $(TARGET))/real/servers/bin:$(abspath $(TARGET))/real/nginx/bin
 # Extension of plugin files.
 SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
 # The shell does not expand `PREFIX=~/opt` in all cases.
@@ -80,11 +81,11 @@ test-long: setup-test-all ## Run tests that take long, or need servers, a browse
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
-test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, OTP 29 and Gleam. Needs micromamba
+test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, proxies, OTP 29 and Gleam. Needs micromamba
 	scripts/setup-tests.sh real
 	scripts/setup-tests.sh workflows
 	$(CARGO) fetch --locked
-	PATH=$$(realpath "$(TARGET)/real/servers/bin"):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real workflows
+	PATH=$(REAL_SERVERS):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real workflows
 	scripts/test.sh test-netsplits:namespaces,ip,nft,python3,openssl
 
 .PHONY: test-all
@@ -326,6 +327,7 @@ BENCH_DETECTOR = python3 -B benches/failure_detection --program "$(PROGRAM)" --b
 .PHONY: bench
 bench: plugins setup-bench ## Run the benchmarks, each with a comparison in the same run
 	missed=; $(BENCH_DETECTOR) || missed=" benches/failure_detection"; \
+	$(MAKE) bench-proxies || missed="$$missed bench-proxies"; \
 	for bench in benches/src/bin/*.rs; do \
 	    $(CARGO) run --quiet --profile bench --package benches --bin "$$(basename "$$bench" .rs)" || \
 	        missed="$$missed $$bench"; \
@@ -334,6 +336,11 @@ bench: plugins setup-bench ## Run the benchmarks, each with a comparison in the 
 .PHONY: bench-detector
 bench-detector: plugins setup-bench ## Measure the failure detector next to Serf. Options: BENCH_OPTIONS, such as --help
 	$(BENCH_DETECTOR)
+
+.PHONY: bench-proxies
+bench-proxies: plugins setup-bench ## Measure crashes and dead machines behind HAProxy, next to Consul. Needs micromamba
+	scripts/setup-tests.sh real
+	source scripts/tools.sh; PATH=$(REAL_SERVERS):$$PATH python3 -B benches/failure_detection/proxies.py --program "$(PROGRAM)"
 
 .PHONY: setup-bench
 setup-bench:

@@ -86,11 +86,14 @@ test)
     ;;
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
-    install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nginx nodejs \
+    install_packages chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
         man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
+    conda_environment nginx nginx=1.31.1
+    # conda-forge has neither of these.
+    { has haproxy && has dnsmasq; } || unpack haproxy dnsmasq-base
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
     ;;
 # The linker, the static glibc and the emulator of `make dist`, for the architecture in ARCH.
@@ -109,7 +112,7 @@ dist)
     ;;
 faults) install_packages libfaketime postgresql ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
-bench) install_packages serf nftables iproute2 elixir python3 libfaketime ;;
+bench) install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs ;;
 fuzz) install_packages g++ python3 ;;
 *) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

@@ -11,6 +11,7 @@
 //! | `promql` | can be parsed by promtool |
 //! | `elixir` | can be parsed by Elixir. A `config` is evaluated. |
 //! | `ini` | is a valid drop-in of the service: `systemd-analyze verify` |
+//! | `nginx`, `haproxy`, `dnsmasq` | runs in `proxies` |
 //! | `rust` | runs as a documentation test of the crate that includes the page |
 //! | `sh no-run: WHY` | none, also with `toml`, `ini` and `dockerfile`. The number of these blocks is limited. |
 //!
@@ -128,7 +129,8 @@ fn blocks_with_data_can_be_parsed() {
                 | Language::Elixir
                 | Language::Rust
                 | Language::Ini
-                | Language::Dockerfile => None,
+                | Language::Dockerfile
+                | Language::Proxy => None,
             };
             assert_eq!(error, None, "{}:{}", page.name, block.line);
         }

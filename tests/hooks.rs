@@ -301,3 +301,36 @@ fn check_reports_errors_in_hooks() {
         ]
     );
 }
+
+#[test]
+fn a_hook_with_debounce_runs_at_the_start_and_once_for_a_burst_and_reaches_the_api() {
+    let fixture = Fixture::new();
+    let (list, runs) = (fixture.directory.path().join("nodes"), fixture.directory.path().join("runs"));
+    fs::remove_file(&list).unwrap();
+    let script = format!(
+        "echo $CLUSTER_EVENT $({} members --state up | grep -c @) >> DIR/runs",
+        env!("CARGO_BIN_EXE_cluster-host")
+    );
+    let mut host = fixture.start(&format!(
+        "[[on_event]]\nname = \"file\"\ndebounce = \"500ms\"\ncommand = [\"sh\", \"-c\", {script:?}]"
+    ));
+    let wait = |host: &Host, expected: &str| {
+        let lines = || fs::read_to_string(&runs).unwrap_or_default();
+        host.wait_for(expected, || {
+            (lines().len() >= expected.len() && host.get("/v1/hooks")["hooks"][0]["lag"] == 0).then_some(())
+        });
+        assert_eq!(lines(), expected);
+    };
+    // The topology has no answer, so the hook must not write an empty list.
+    host.wait_for("the wait of the hook", || {
+        host.log().contains("hook waits until the members are known").then_some(())
+    });
+    fixture.set_nodes(&["a@h"]);
+    wait(&host, "resync 1\n");
+    let nodes: Vec<_> = (0..60).map(|number| format!("n{number}@h")).collect();
+    fixture.set_nodes(&Vec::from_iter(nodes.iter().map(String::as_str)));
+    wait(&host, "resync 1\nresync 60\n");
+    host.terminate();
+    host.restart_with_state();
+    wait(&host, "resync 1\nresync 60\nresync 60\n");
+}

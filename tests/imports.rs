@@ -7,10 +7,11 @@ use std::{
 };
 
 /// Modules of `cluster-host`, from the highest layer to the lowest.
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 13] = [
     "cli",
     "host",
     "api",
+    "dns",
     "controller",
     "hooks",
     "state",

@@ -99,6 +99,31 @@ fn draining_and_attributes_outlast_a_reload_and_a_crash_and_end_with_a_leave() {
 }
 
 #[test]
+fn filtered_events_include_the_one_with_which_a_member_leaves_the_filter() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    let [first, second] = start(&plugins, "attributes = { role = \"api\" }");
+    first.wait_up(&[A, B]);
+    let events = |options: &str| {
+        let lines = outcome(&first.cli(&format!("events --json --attribute role=api{options}"))).1;
+        let events = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        events.filter(|event| event["type"] != "topology_changed").collect::<Vec<_>>()
+    };
+    let resync = events("").remove(0);
+    assert_eq!(resync["members"].as_array().unwrap().iter().map(|it| &it["name"]).collect::<Vec<_>>(), [B]);
+    for role in ["db", "cache", "api"] {
+        assert!(second.cli(&format!("attributes role={role}")).status.success());
+        first.wait(role, |view| view.members[B]["attributes"]["role"] == role);
+    }
+    let roles = |since: &str| {
+        let events = events(&format!(" --since {since}"));
+        assert!(events.iter().all(|event| event["node"] == B), "{events:?}");
+        events.iter().map(|event| event["member"]["attributes"]["role"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(roles(resync["cursor"].as_str().unwrap()), ["db", "api"]);
+    assert!(roles("0").ends_with(&[json!("api"), json!("db"), json!("api")]));
+}
+
+#[test]
 fn invalid_requests_are_errors_and_change_nothing() {
     let plugins = Plugins::with(&[GOSSIP]);
     let [host, _] = start(&plugins, "");
@@ -122,7 +147,9 @@ fn invalid_requests_are_errors_and_change_nothing() {
         "members?state=running",
         "members?topology=x",
         "members?attribute=a",
-        "events?state=up",
+        "events?state=running",
+        "events?topology=x",
+        "prometheus/targets?topology=x",
         "topologies?a=b",
     ] {
         assert_eq!(status(&host, &format!("/v1/{query}")), 400, "{query}");

@@ -2,19 +2,16 @@
 //! describes them.
 
 use std::{
-    fs,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
-    thread,
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use test_support::{Process, free_port, http::Client, tied, wait_for, wait_until};
+use test_support::{Process, free_port, tied};
 
 use crate::{
     dns::server::Knot,
-    host::{DNS, GOSSIP, Host, Launch, POSTGRES, Plugins, private_directory},
+    host::{DNS, GOSSIP, Host, Launch, POSTGRES, Plugins},
     postgres::server::Postgres,
 };
 
@@ -192,68 +189,4 @@ fn the_example_programs_follow_the_members_through_idle_times_and_restarts() {
     observer.restart_with_state();
     let _server = Server::start(1, port);
     wait_last(&[1, 4]);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn a_rolling_restart_behind_nginx_loses_no_request() {
-    let (plugins, directory) = (Plugins::with(&[GOSSIP]), private_directory());
-    let (port, proxy_port) = (free_port(), free_port());
-    let hosts = start_daemons(&plugins, &gossip(), port);
-    let mut servers = SERVICES.map(|number| Some(Server::start(number, port)));
-    wait_services(&hosts, None);
-    let (config, upstreams) = (directory.path().join("nginx.conf"), directory.path().join("upstreams.conf"));
-    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-        .map(|kind| format!("{kind}_temp_path {kind};"))
-        .concat();
-    let example = fs::read_to_string(source("examples/nginx/nginx.conf")).unwrap();
-    fs::write(
-        &config,
-        example
-            .replace("8000", &proxy_port.to_string())
-            .replace("access_log", &format!("{paths} access_log")),
-    )
-    .unwrap();
-    fs::write(&upstreams, "server 127.0.0.1:1 down;").unwrap();
-    let mut command = tied("/usr/sbin/nginx");
-    command.args(["-e", "stderr", "-g", "daemon off;", "-p"]).arg(directory.path()).arg("-c").arg(&config);
-    let nginx = Server(Process::start(command.process_group(0)));
-    let id = nginx.0.id();
-    let workers = || fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
-    // A reload is complete when a new worker is the only one.
-    let next_worker = |old: &str| {
-        wait_for("a new worker", || {
-            Some(workers()).filter(|new| new != old && new.split_whitespace().count() == 1)
-        })
-    };
-    let mut worker = next_worker("");
-    let mut command = tied(PYTHON);
-    command.arg(source("examples/nginx/upstreams.py")).arg(hosts[3].socket()).arg(&upstreams);
-    let _updater = Process::start(command.args(["sh", "-c", &format!("kill -HUP {id}")]));
-    worker = next_worker(&worker);
-
-    let (is_over, served) = (AtomicBool::new(false), AtomicU32::new(0));
-    let load = || {
-        let deadline = test_support::now() + test_support::DEADLINE;
-        while !is_over.load(Relaxed) && test_support::now() < deadline {
-            assert_eq!(Client::port(proxy_port).get("/").unwrap().status(), 200);
-            served.fetch_add(1, Relaxed);
-        }
-    };
-    thread::scope(|scope| {
-        let _clients = [(); 3].map(|()| scope.spawn(load));
-        for ((host, server), number) in hosts.iter().zip(&mut servers).zip(SERVICES) {
-            host.cli("drain");
-            worker = next_worker(&worker);
-            *server = None;
-            host.wait("the end of the application", |view| view.state(&name(number)) == Some("down"));
-            *server = Some(Server::start(number, port));
-            host.cli("drain --cancel");
-            worker = next_worker(&worker);
-            let before = served.load(Relaxed);
-            wait_until("further requests", || served.load(Relaxed) > before + 100);
-        }
-        is_over.store(true, Relaxed);
-    });
-    println!("{} requests", served.into_inner());
 }

@@ -113,8 +113,12 @@ impl Client {
     ///
     /// # Errors
     /// See [`ErrorKind`].
-    pub async fn past_events(&self, since: Option<&str>) -> Result<Vec<Message>, Error> {
-        let mut stream = self.http.open_events(since, false).await?;
+    pub async fn past_events(
+        &self,
+        since: Option<&str>,
+        filter: &MemberFilter,
+    ) -> Result<Vec<Message>, Error> {
+        let mut stream = self.http.open_events(since, false, filter).await?;
         let mut messages = Vec::new();
         while let Some(message) = stream.next_message().await? {
             messages.push(message);

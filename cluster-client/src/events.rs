@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
+    MemberFilter,
     error::Error,
     http::{EventStream, HttpClient, lost},
     update::{Message, Update},
@@ -42,6 +43,7 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 pub struct Events {
     http: HttpClient,
     cursor: Option<String>,
+    filter: MemberFilter,
     stream: Option<EventStream>,
     /// Time of the next attempt to connect, after a failure.
     retry_at: Option<Instant>,
@@ -50,13 +52,27 @@ pub struct Events {
 
 impl Events {
     pub(crate) fn new(http: HttpClient, cursor: Option<String>) -> Self {
-        Self { http, cursor, stream: None, retry_at: None, retry_wait: RETRY_MIN }
+        Self {
+            http,
+            cursor,
+            filter: MemberFilter::default(),
+            stream: None,
+            retry_at: None,
+            retry_wait: RETRY_MIN,
+        }
     }
 
     /// Continues after a position: a cursor, or a revision of the current epoch.
     #[must_use]
     pub fn since(mut self, position: &str) -> Self {
         self.cursor = Some(position.to_owned());
+        self
+    }
+
+    /// Selects the events of some members. The event with which a member leaves the filter is included.
+    #[must_use]
+    pub fn filter(mut self, filter: MemberFilter) -> Self {
+        self.filter = filter;
         self
     }
 
@@ -106,7 +122,7 @@ impl Events {
         if let Some(at) = self.retry_at {
             sleep_until(at).await;
         }
-        match self.http.open_events(self.cursor.as_deref(), true).await {
+        match self.http.open_events(self.cursor.as_deref(), true, &self.filter).await {
             Ok(stream) => {
                 self.stream = Some(stream);
                 Ok(())

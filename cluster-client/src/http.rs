@@ -20,6 +20,7 @@ use sse_stream::{Sse, SseStream};
 use tokio::time::timeout;
 
 use crate::{
+    MemberFilter,
     address::{Address, SERVICE_DIRECTORY},
     error::{Error, ErrorKind},
     json::Problem,
@@ -76,9 +77,15 @@ impl HttpClient {
         Ok(Response(body.map_err(|error| disconnected(&self.address, &error))?.into()))
     }
 
-    pub(crate) async fn open_events(&self, since: Option<&str>, follow: bool) -> Result<EventStream, Error> {
+    pub(crate) async fn open_events(
+        &self,
+        since: Option<&str>,
+        follow: bool,
+        filter: &MemberFilter,
+    ) -> Result<EventStream, Error> {
         let since = since.map(|since| format!("&since={}", encode(since))).unwrap_or_default();
-        let response = self.open(Method::GET, &format!("/v1/events?follow={follow}{since}"), None).await?;
+        let path = format!("/v1/events?follow={follow}{since}&{}", filter.query());
+        let response = self.open(Method::GET, path.trim_end_matches('&'), None).await?;
         Ok(EventStream { address: self.address.clone(), events: SseStream::new(response.into()) })
     }
 

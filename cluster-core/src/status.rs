@@ -20,6 +20,9 @@ pub struct TopologyStatus {
     /// Whether the nodes of the topology are known: its strategy has answered, or the daemon has restored
     /// them. A failure is not an answer. A change of this value causes no event.
     pub answered: bool,
+    /// Whether the strategy announces the local node, or lists it. A change of this value causes no event.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub includes_self: bool,
     /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. A
     /// change of this value causes no event.
     pub heartbeat_timeout_ms: Option<u64>,

@@ -9,6 +9,7 @@ use std::{
 use cluster_core::{Liveness, NodeName, Observation};
 use cluster_datagram::Endpoint;
 
+use self::watching::{Sweep, Watchers};
 use crate::{
     budget::Unprobed,
     digest::Digest,
@@ -22,6 +23,7 @@ use crate::{
 
 mod connections;
 mod sending;
+mod watching;
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -60,6 +62,11 @@ pub struct Detector {
     broadcasts: Vec<(Body, u8)>,
     /// Time of the last message of any node.
     pub(crate) received_at: Instant,
+    /// Number of rounds since then.
+    silent_rounds: u32,
+    watchers: Watchers,
+    /// Present if the local daemon is a watcher.
+    sweep: Option<Sweep>,
     heartbeat_at: Instant,
     round_at: Option<Instant>,
     random: fastrand::Rng,
@@ -89,11 +96,22 @@ impl Detector {
             has_revival: false,
             broadcasts: Vec::new(),
             received_at: now,
+            silent_rounds: 0,
+            watchers: Watchers::default(),
+            sweep: None,
             heartbeat_at: now,
             round_at: None,
             random,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Creates the detector of a *watcher*: a daemon without a node, which the members do not observe.
+    #[must_use]
+    pub fn watcher(options: Options, now: Instant) -> Self {
+        let mut detector = Self::new(options, Description::of_watcher(), now);
+        detector.sweep = Some(Sweep::new(NodeId(detector.random.u64(..))));
+        detector
     }
 
     /// Returns the name of the local node.
@@ -194,7 +212,9 @@ impl Detector {
         if sender == self.id || matches!(body, Body::Guard(_)) {
             return;
         }
-        self.received_at = now;
+        if !matches!(body, Body::Watch { .. }) && !self.watchers.contains(from) {
+            (self.received_at, self.silent_rounds) = (now, 0);
+        }
         // A node that cannot be reached still sends requests, and opens connections.
         let is_inbound =
             self.peers.get(sender).is_some_and(|it| it.route.is_inbound(from, self.options.port));
@@ -252,12 +272,16 @@ impl Detector {
             self.watch(watched, now);
             self.start_probe(watched);
         }
+        self.probe_late_members(now);
         if self.heartbeat_at <= now {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL;
-            if now <= self.received_at + RECEPTION_AGE_MAX {
-                self.send_heartbeat();
+            if self.sweep.is_some() {
+                self.ping_in_turn(now);
+            } else {
+                self.watchers.expire(now);
+                self.send_heartbeat(now);
+                self.repair();
             }
-            self.repair();
         }
         self.finish(now);
     }
@@ -265,7 +289,7 @@ impl Detector {
     /// Returns when to call [`Detector::handle_timeout`] next.
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
-        let late_at = self.watched.map(|(_, late_at)| late_at);
+        let late_at = self.watched.map(|(_, late_at)| late_at).or_else(|| self.sweep.as_ref()?.late_at);
         self.round_at.into_iter().chain(late_at).fold(self.heartbeat_at, Instant::min)
     }
 
@@ -284,6 +308,10 @@ impl Detector {
                 if NodeId::of(description.node.name()) == sender {
                     self.update_description(description);
                 }
+            }
+            Body::Watch { lease_seconds } => {
+                self.watchers.subscribe(from, lease_seconds, now);
+                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to: None });
             }
             Body::Ack { description, relay_to } => {
                 if let Some(observer) = relay_to {
@@ -380,6 +408,7 @@ impl Detector {
     fn handle_answer(&mut self, id: NodeId, now: Instant) {
         self.probes.remove(&id);
         self.unprobed.remove(id);
+        self.sweep.iter_mut().for_each(|sweep| _ = sweep.awaited.remove(&id));
         if self.watched.is_some_and(|(watched, _)| watched == id) {
             self.watch(id, now);
         }
@@ -418,20 +447,24 @@ impl Detector {
     fn run_round(&mut self) {
         let grace_rounds = GRACE_PERIOD.as_micros() / self.round_time().as_micros().max(1);
         let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
+        // A daemon that is cut off concludes about all peers in one round. Otherwise, its list would first shrink.
+        self.silent_rounds = self.silent_rounds.saturating_add(1);
+        let is_cut_off = self.silent_rounds >= grace_rounds;
         for (body, copies) in std::mem::take(&mut self.broadcasts) {
             self.send_copy(body, copies);
         }
         for id in Vec::from_iter(self.probes.keys().copied()) {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.next_round();
-            let Some((liveness, incarnation)) = probe.result(peer, grace_rounds) else {
+            let rounds_max = if is_cut_off && !probe.has_port() { ROUNDS } else { grace_rounds };
+            let Some((liveness, incarnation)) = probe.result(peer, rounds_max) else {
                 if peer.is_alive() && probe.take_widening() {
                     self.probe_predecessors(id);
                 }
                 self.send_pings(id);
                 continue;
             };
-            let is_alerting = peer.is_alive() && probe.is_alerting();
+            let is_alerting = peer.is_alive() && probe.is_alerting() && self.sweep.is_none();
             self.probes.remove(&id);
             if let Some(peer) = self.peers.get_mut(id) {
                 peer.incarnation = incarnation;
@@ -497,8 +530,9 @@ impl Detector {
         self.watched = Some((id, now + HEARTBEAT_INTERVAL + self.round_time()));
     }
 
-    fn send_heartbeat(&mut self) {
-        let successor = around(self.peers.alive(), self.id).next();
+    fn send_heartbeat(&mut self, now: Instant) {
+        let has_reception = now <= self.received_at + RECEPTION_AGE_MAX;
+        let successor = around(self.peers.alive(), self.id).next().filter(|_| has_reception);
         let address = successor.and_then(|id| self.peers.get(id)?.route.address());
         self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Heartbeat);
     }
@@ -530,7 +564,7 @@ impl Detector {
 
     /// Follows a change of the ring, starts waiting probes, and schedules the next round.
     fn finish(&mut self, now: Instant) {
-        let predecessor = around(self.peers.alive(), self.id).next_back();
+        let predecessor = around(self.peers.alive(), self.id).next_back().filter(|_| self.sweep.is_none());
         match predecessor {
             Some(id) if self.watched.is_some_and(|(watched, _)| watched == id) => {}
             _ => {

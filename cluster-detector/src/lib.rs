@@ -18,6 +18,7 @@
 //!    later one answers, as in memberlist.
 //! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only
 //!    by TCP, all pings and alerts use both protocols.
+//! 9. A daemon without a node is a *watcher*. It pings the members in turn, and receives their alerts.
 //!
 //! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
 //! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to

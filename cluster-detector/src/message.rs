@@ -90,6 +90,10 @@ pub(crate) enum Body {
         conclusion: Conclusion,
     },
     Guard(GuardMessage),
+    /// `Ping` of a watcher. For this time, it also receives the messages that the receiver sends to all members.
+    Watch {
+        lease_seconds: u32,
+    },
 }
 
 /// Message of one [`Guard`](crate::Guard) to another.
@@ -176,6 +180,12 @@ impl Description {
     #[must_use]
     pub fn new(node: Node, outlives_daemon: bool) -> Self {
         Self { node, outlives_daemon, is_frozen: false, is_guarded: false, revision: Revision::default() }
+    }
+
+    /// Creates the description of a daemon without a node. No member has this name.
+    #[expect(clippy::expect_used, reason = "the name is a valid constant")]
+    pub(crate) fn of_watcher() -> Self {
+        Self::new(Node::try_new("watcher@nohost").expect("a valid name"), false)
     }
 
     /// Returns a number that changes with the description. It is never 0.

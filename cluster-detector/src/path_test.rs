@@ -40,15 +40,21 @@ pub struct Paths {
 
 impl PathTest {
     /// Creates a test. The daemons ping the local one at `local_address`, and at the address that they know. If the
-    /// former `is_advertised`, only its answers count.
+    /// former `is_advertised`, only its answers count. Without a `local` node, the daemon is a watcher, which
+    /// needs no inbound path.
     #[must_use]
     pub fn new(
-        local: NodeName,
+        local: Option<NodeName>,
         local_address: Option<SocketAddr>,
         is_advertised: bool,
         peers: impl IntoIterator<Item = (NodeName, SocketAddr)>,
     ) -> Self {
-        let peers = peers.into_iter().map(|(name, address)| (name, (address, Paths::default()))).collect();
+        let inbound = if local.is_some() { Vec::new() } else { TRANSPORTS.to_vec() };
+        let (local, paths) = (
+            local.unwrap_or_else(|| Description::of_watcher().node.name().clone()),
+            Paths { inbound, ..Paths::default() },
+        );
+        let peers = peers.into_iter().map(|(name, address)| (name, (address, paths.clone()))).collect();
         Self { local, local_address, is_advertised, peers }
     }
 

@@ -32,6 +32,8 @@ pub mod cli;
 mod clock;
 pub mod config;
 mod controller;
+#[cfg(feature = "dns")]
+mod dns;
 mod hooks;
 mod host;
 mod io;
@@ -46,6 +48,8 @@ pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{PluginRegistry, connectors};
 pub use config::Config;
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
+#[cfg(all(fuzzing, feature = "dns"))]
+pub use dns::fuzz::query as fuzz_dns_query;
 pub use hooks::HookChanges;
 pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};

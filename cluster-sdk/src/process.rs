@@ -1,7 +1,8 @@
 //! Runs commands, with limits for their time and their output.
 //!
 //! A command has a clean [`Environment`] and its own process group. When the future is dropped, the command
-//! is killed, together with all processes that it started.
+//! is killed, together with all processes that it started. If the system has `/bin/sh`, the same happens when the
+//! calling process is killed.
 
 use std::{
     env,
@@ -344,6 +345,7 @@ impl ProcessGroup {
     ) -> io::Result<(Self, oneshot::Receiver<io::Result<ExitStatus>>)> {
         let leader = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
         let leader = leader.ok_or(io::ErrorKind::InvalidData)?;
+        let guard = start_guard(leader);
         let is_reaped = Arc::new(Mutex::new(false));
         let group = Self { leader, is_reaped: Arc::clone(&is_reaped) };
         let (sender, exit) = oneshot::channel();
@@ -354,6 +356,8 @@ impl ProcessGroup {
             if purpose != Purpose::Effect {
                 kill(leader);
             }
+            // The guard must not see the end of its input, because background processes may continue.
+            drop(guard.and_then(|mut guard| guard.kill().and_then(|()| guard.wait())));
             let status = exited.map_err(io::Error::from).and_then(|_| child.wait());
             *is_reaped = true;
             drop(is_reaped);
@@ -371,6 +375,14 @@ impl Drop for ProcessGroup {
             kill(self.leader);
         }
     }
+}
+
+/// Starts a process that kills a group when its own input ends, which is the end of this process. Unlike
+/// `PR_SET_PDEATHSIG`, it also reaches the children of a script, and works on macOS.
+fn start_guard(group: Pid) -> io::Result<Child> {
+    let mut guard = std::process::Command::new("/bin/sh");
+    guard.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(group.as_raw_pid());
+    guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 fn kill(group: Pid) {

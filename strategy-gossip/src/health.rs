@@ -23,6 +23,8 @@ pub(crate) enum Problem {
     Names,
     /// No heartbeats arrive.
     Silence,
+    /// The daemon is a watcher, and has found no node.
+    NoNode,
     /// The entry of `unicast` with this index does not resolve.
     Resolve(usize),
 }

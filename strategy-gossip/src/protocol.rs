@@ -11,6 +11,7 @@ mod fetch;
 mod peers;
 mod received;
 mod schedule;
+mod watcher;
 
 use std::{
     borrow::Cow,
@@ -30,6 +31,7 @@ use self::{
     fetch::Fetch,
     peers::{PeerUpdate, Peers},
     schedule::Schedule,
+    watcher::is_watcher,
 };
 pub use crate::protection::Protection;
 use crate::{
@@ -140,13 +142,16 @@ impl Protocol {
         }
     }
 
-    /// Replaces the local node. If it has no name, or is not part of the cluster, it is not announced. A node
-    /// that stops being part of the cluster sends no leave message, because it may return with the same
-    /// incarnation.
+    /// Replaces the local node. If it is not part of the cluster, it is not announced. A node that stops being
+    /// part of the cluster sends no leave message, because it may return with the same incarnation. Without a
+    /// name, the daemon is a [`watcher`].
     ///
     /// # Errors
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
-    pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
+    pub(crate) fn try_set_local(&mut self, mut local: LocalNode, now: Instant) -> Result<(), TooLarge> {
+        if local.name.is_none() && local.present {
+            local.name = self.local.name.clone().filter(is_watcher).or_else(watcher::random_name);
+        }
         let is_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
         if self.local != local || is_monitored == local.monitored {
             self.schedule.request(now);
@@ -177,6 +182,15 @@ impl Protocol {
     /// Whether heartbeats are sent.
     pub(crate) fn is_announced(&self) -> bool {
         self.record.is_some() && self.protection.is_some()
+    }
+
+    /// Whether the daemon is a watcher that has not found any node yet.
+    pub(crate) fn awaits_first_node(&self) -> bool {
+        self.is_watcher() && !self.peers.has_had_node
+    }
+
+    fn is_watcher(&self) -> bool {
+        self.local.name.as_ref().is_some_and(is_watcher)
     }
 
     /// Returns the maximum time until the next heartbeat.
@@ -237,13 +251,13 @@ impl Protocol {
         if sender.as_str() == NAMELESS {
             return Received::Nameless;
         }
-        if !self.peers.is_allowed(sender) {
+        if !self.peers.is_allowed(sender, *source.ip()) {
             return Received::NotAllowed;
         }
         self.handle_content(now.instant, source, &opened.message)
     }
 
-    /// Handles a daemon without a node, which would have to wait for rare heartbeats. With authentication, the
+    /// Handles a daemon that announces nothing, which would have to wait for rare heartbeats. With authentication, the
     /// challenge is a heartbeat.
     fn handle_listener(&mut self, now: Instant) -> Received {
         if self.is_authenticated() {
@@ -400,7 +414,8 @@ impl Protocol {
             if self.local.name.as_ref() != Some(node.name()) {
                 let can_prove = self.local.monitored || self.is_authenticated();
                 self.peers.handle_listed(now, &node, *heartbeat, can_prove && node.incarnation().is_some());
-                let is_daemon = node.incarnation().is_some() && self.peers.is_allowed(node.name());
+                let is_daemon =
+                    node.incarnation().is_some() && self.peers.is_allowed(node.name(), heartbeat.from);
                 if is_daemon && self.learn((heartbeat.from, heartbeat.port), heartbeat.interval, now) {
                     self.schedule.request(now);
                 }
@@ -453,7 +468,7 @@ impl Protocol {
         }
         let mut messages = Vec::new();
         // While heartbeats are rare, each member has a daemon. Only a new node may need the copy for libcluster.
-        let has_copy = !self.is_rare() || self.schedule.is_requested();
+        let has_copy = (!self.is_rare() || self.schedule.is_requested()) && !self.is_watcher();
         if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
             let learned = self.destinations.for_heartbeat(now.instant);
             messages.push((self.heartbeat(), learned));

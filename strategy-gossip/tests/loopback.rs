@@ -367,10 +367,9 @@ fn nodes_find_each_other_during_a_flood_of_junk() {
 }
 
 #[test]
-fn a_node_without_a_name_only_receives() {
+fn a_daemon_without_a_name_watches_until_it_has_one() {
     let net = Net::new(7);
     let observer = net.start(node("late@127.0.0.1", 1).with_name(None));
-    observer.wait_for_log("the local node has no name: gossip only receives").unwrap();
     let other = net.frequent().start(node("other@127.0.0.1", 1));
     wait_for_node(&observer, "other@127.0.0.1");
     counts(&other, "datagrams_own", 1);

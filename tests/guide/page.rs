@@ -37,6 +37,8 @@ pub(super) enum Language {
     Rust,
     Ini,
     Dockerfile,
+    /// Configuration of a proxy or resolver, which `proxies` runs.
+    Proxy,
 }
 
 impl Page {
@@ -97,6 +99,7 @@ impl Block {
             "rust" => Language::Rust,
             "ini" => Language::Ini,
             "dockerfile" => Language::Dockerfile,
+            "nginx" | "haproxy" | "dnsmasq" => Language::Proxy,
             _ => panic!("{place}: {word:?} cannot be tested"),
         };
         let no_run = rest.strip_prefix("no-run: ").map(str::to_owned);

@@ -113,7 +113,12 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
                 format!("{{groups: [{{name: page, rules: [{{record: it, expr: {expression}}}]}}]}}\n");
             Some(format!("promtool check rules '{}'", write(&rules, "yml").display()))
         }
-        Language::Text | Language::Json | Language::Yaml | Language::Rust | Language::Dockerfile => None,
+        Language::Text
+        | Language::Json
+        | Language::Yaml
+        | Language::Rust
+        | Language::Dockerfile
+        | Language::Proxy => None,
     }
 }
 

@@ -101,6 +101,11 @@ impl Topology {
         let index = self.part_index(part.as_ref())?;
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
         self.add_part(index, part, now);
+        if local.is_some() {
+            self.local_parts |= 1 << index;
+        } else if is_complete && !nodes.is_empty() {
+            self.local_parts &= !(1 << index);
+        }
         if let Some(local) = local {
             self.is_local_leaving = local.is_leaving();
         }
@@ -177,6 +182,11 @@ impl Topology {
             self.add_part(index, changes.part.clone(), now);
         }
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
+        if upserts.iter().any(|node| Some(node.name()) == local) {
+            self.local_parts |= 1 << index;
+        } else if removals.iter().any(|node| Some(node.name()) == local) {
+            self.local_parts &= !left_parts;
+        }
         if let Ok(index) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
             self.is_local_leaving = upserts.remove(index).is_leaving();
         }

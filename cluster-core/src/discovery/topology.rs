@@ -62,6 +62,8 @@ pub(crate) struct Topology {
     pub(super) awaits_list: bool,
     /// Whether the nodes of the source are known: each part of it has answered, or they were restored.
     pub(super) has_answered: bool,
+    /// Parts that list the local node.
+    pub(super) local_parts: Parts,
     /// Whether the source reports the local node as leaving. A draining node makes no connections.
     pub(super) is_local_leaving: bool,
     /// Health that the strategy or its supervisor reported.
@@ -147,6 +149,7 @@ impl Topology {
             answers: Vec::new(),
             awaits_list: true,
             has_answered: false,
+            local_parts: 0,
             is_local_leaving: false,
             health: (Health::Starting, None),
             refusal: None,
@@ -192,6 +195,11 @@ impl Topology {
 
     pub(crate) fn is_local_leaving(&self) -> bool {
         self.is_local_leaving
+    }
+
+    /// Whether the strategy announces the local node, or lists it.
+    pub(crate) fn includes_local(&self) -> bool {
+        self.spec.has_heartbeats || self.local_parts != 0
     }
 
     pub(crate) fn ttl(&self) -> Option<Duration> {
@@ -285,6 +293,7 @@ impl Topology {
             self.unconfirmed.insert(name.clone());
         }
         self.answers.clear();
+        self.local_parts = 0;
         self.is_local_leaving = false;
         self.awaits_list = true;
         self.ttl = None;
@@ -292,6 +301,7 @@ impl Topology {
 
     /// Handles a new name of the local node, which the source may have reported as another node.
     pub(crate) fn set_local(&mut self, name: &NodeName) {
+        self.local_parts = self.get(name).map_or(0, |local| local.parts);
         self.is_local_leaving =
             self.get(name).is_some_and(|local| !local.is_heartbeat && local.node.is_leaving());
         self.remove(name);

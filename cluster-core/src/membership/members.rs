@@ -74,7 +74,12 @@ impl Membership {
         let (record, old) = (self.records.get(name), self.members.get(name).map(Arc::as_ref));
         let description = record.and_then(Record::description);
         let mut addresses: Vec<&str> = Vec::new();
-        for address in self.reports(name).flat_map(|(_, reported)| self.addresses(reported)) {
+        let of_sources = self.reports(name).flat_map(|(_, reported)| self.addresses(reported));
+        // A list often has no ports, which only the node knows.
+        let has_heartbeats = self.reports(name).any(|(_, reported)| reported.is_heartbeat());
+        for address in
+            of_sources.chain(description.filter(|_| !has_heartbeats).into_iter().flat_map(Node::addresses))
+        {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }

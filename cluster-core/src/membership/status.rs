@@ -67,6 +67,7 @@ impl Membership {
             health,
             reason,
             answered: topology.has_answered(),
+            includes_self: self.local.is_some() && topology.includes_local(),
             heartbeat_timeout_ms: topology
                 .ttl()
                 .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),

@@ -27,7 +27,11 @@ impl Detector {
     }
 
     pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Endpoint>) {
-        self.send(to, Body::Ping { description: self.local.clone(), relay_to });
+        let body = match (&self.sweep, relay_to) {
+            (Some(_), None) => self.watch_request(),
+            _ => Body::Ping { description: self.local.clone(), relay_to },
+        };
+        self.send(to, body);
     }
 
     pub(crate) fn transports(&self) -> &'static [Transport] {
@@ -38,12 +42,14 @@ impl Detector {
         self.send_copy(body, BROADCAST_COPIES);
     }
 
-    /// Sends a message to all living peers, and keeps it for the next round if further copies are left.
+    /// Sends a message to all living peers and watchers, and keeps it for the next round if further copies are left.
     pub(super) fn send_copy(&mut self, body: Body, copies: u8) {
         if copies > 1 {
             self.broadcasts.push((body.clone(), copies - 1));
         }
-        self.send(self.peers.endpoints(self.peers.alive(), self.transports()), body);
+        let mut destinations = self.peers.endpoints(self.peers.alive(), self.transports());
+        destinations.extend(self.watchers.endpoints());
+        self.send(destinations, body);
     }
 
     pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {

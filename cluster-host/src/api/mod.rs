@@ -24,6 +24,7 @@ mod prometheus_sd;
 mod reload;
 mod response;
 mod routes;
+mod selection;
 mod server;
 mod sse;
 #[cfg(test)]

@@ -59,6 +59,7 @@ kinds! {
     InvalidConfiguration = "invalid-configuration", UNPROCESSABLE_ENTITY;
     InternalError = "internal-error", INTERNAL_SERVER_ERROR;
     NotReady = "not-ready", SERVICE_UNAVAILABLE;
+    MembersUnknown = "members-unknown", SERVICE_UNAVAILABLE;
     Unavailable = "unavailable", SERVICE_UNAVAILABLE;
     Stopping = "stopping", SERVICE_UNAVAILABLE;
     TooManySubscribers = "too-many-subscribers", SERVICE_UNAVAILABLE;

@@ -5,48 +5,47 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use cluster_client::Target;
+use cluster_client::{MemberFilter, Target};
 use cluster_core::{Member, MemberState, Snapshot, TopologyName};
-use serde::Deserialize;
 
 /// Beginning of the labels. Prometheus removes those with `__meta_` after relabelling.
 const PREFIX: &str = "__meta_cluster_";
 
 /// Parameters of `/v1/prometheus/targets`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default)]
 pub(super) struct TargetsQuery {
     /// Port of the targets, instead of that of the address.
     port: Option<u16>,
-    /// Only members that this topology reports.
-    topology: Option<String>,
-    /// Only members in this state.
-    #[serde(default)]
-    state: StateFilter,
-}
-
-/// State of the members in the response.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum StateFilter {
-    #[default]
-    Up,
-    Discovered,
-    Down,
-    Leaving,
-    Any,
+    pub(super) filter: MemberFilter,
 }
 
 impl TargetsQuery {
-    /// Returns one target per member, in the order of their names.
-    pub(super) fn targets(&self, snapshot: &Snapshot) -> Vec<Target> {
-        let members = snapshot.members.values().filter(|member| self.matches(member));
-        members.map(|member| self.target(member)).collect()
+    /// Reads `port` and the filters. Without `state`, only members that are up are targets.
+    pub(super) fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
+        let mut query = Self::default();
+        for (name, value) in parameters {
+            match (name.as_str(), value.as_str()) {
+                ("port", _) => {
+                    let invalid = |_| format!("port {value:?} is not valid; write a number up to 65535");
+                    query.port = Some(value.parse().map_err(invalid)?);
+                }
+                ("state", "any") => {}
+                _ => query.filter.add(name, value).map_err(|error| error.to_string())?,
+            }
+        }
+        if !parameters.iter().any(|(name, _)| name == "state") {
+            query.filter.states.push(MemberState::Up);
+        }
+        Ok(query)
     }
 
-    fn matches(&self, member: &Member) -> bool {
-        let is_in = |topology: &String| member.topologies.iter().any(|of| of.name.as_str() == topology);
-        self.state.contains(member.state) && self.topology.as_ref().is_none_or(is_in)
+    /// Returns one target per member, in the order of their names.
+    pub(super) fn targets(&self, snapshot: &Snapshot) -> Vec<Target> {
+        // A topology with databases must not make the local node a target of their job.
+        let includes_self = |name| snapshot.topologies.get(name).is_some_and(|status| status.includes_self);
+        let has_self = self.filter.topologies.iter().all(includes_self);
+        let members = snapshot.members.values().filter(|member| self.filter.matches(member));
+        members.filter(|member| has_self || !member.is_self).map(|member| self.target(member)).collect()
     }
 
     fn target(&self, member: &Member) -> Target {
@@ -67,18 +66,6 @@ impl TargetsQuery {
             labels.insert([PREFIX, "attribute_", &label(key)].concat(), value.to_owned());
         }
         Target { targets: vec![with_port(address, self.port)], labels }
-    }
-}
-
-impl StateFilter {
-    fn contains(self, state: MemberState) -> bool {
-        match self {
-            Self::Up => state == MemberState::Up,
-            Self::Discovered => state == MemberState::Discovered,
-            Self::Down => state == MemberState::Down,
-            Self::Leaving => state == MemberState::Leaving,
-            Self::Any => true,
-        }
     }
 }
 

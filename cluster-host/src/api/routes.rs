@@ -12,7 +12,7 @@ use axum::{
     routing::{MethodRouter, get, patch, post},
 };
 use cluster_client::{Hooks, MemberFilter, Topologies};
-use cluster_core::{Cursor, NodeName, TopologyName};
+use cluster_core::{Cursor, NodeName, Snapshot, TopologyName};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::Semaphore;
 
@@ -25,11 +25,13 @@ use super::{
     prometheus_sd::TargetsQuery,
     reload::reload_result,
     response::{JSON, TEXT, respond, respond_json},
+    selection::Selection,
     sse::{End, EventEncoder, EventStream},
 };
 use crate::{
+    clock,
     controller::{ReloadError, UpdateError},
-    status::plugin_list,
+    status::{Unknown, plugin_list},
 };
 
 /// Description of the API. A test creates it from the types.
@@ -131,8 +133,10 @@ async fn members(
         }
     }
     let (cursor, mut snapshot) = state.backend.log().latest();
-    if let Some(name) = filter.topologies.iter().find(|name| !snapshot.topologies.contains_key(*name)) {
-        return Err(bad_request(format!("there is no topology {name}")).with_help("see /v1/topologies"));
+    require_topologies(&snapshot, &filter)?;
+    // Unlike JSON, the text cannot show that the list is incomplete.
+    if format == MembersFormat::Text && !snapshot.members.values().any(|member| filter.matches(member)) {
+        require_known(&snapshot, &filter)?;
     }
     if filter != MemberFilter::default() {
         snapshot.members =
@@ -150,6 +154,21 @@ async fn members(
             Ok(response)
         }
     }
+}
+
+fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
+    match filter.topologies.iter().find(|name| !snapshot.topologies.contains_key(*name)) {
+        Some(name) => {
+            Err(bad_request(format!("there is no topology {name}")).with_help("see /v1/topologies"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
+    let Some(unknown) = Unknown::of_filter(snapshot, filter, clock::now().wall) else { return Ok(()) };
+    let problem = Problem::of(ProblemKind::MembersUnknown, format!("the members are unknown: {unknown}"));
+    Err(problem.with_help("keep the last list; `cluster-host doctor` finds the cause"))
 }
 
 impl MembersFormat {
@@ -281,24 +300,29 @@ async fn reload(
     }
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EventsQuery {
-    since: Option<String>,
-    follow: Option<bool>,
-}
-
 async fn events(
     State(state): State<Arc<AppState>>,
-    Parameters(EventsQuery { since, follow }): Parameters<EventsQuery>,
+    Parameters(parameters): Parameters<Vec<(String, String)>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let log = state.backend.log();
+    let (mut since, mut follow, mut filter) = (None, true, MemberFilter::default());
+    for (name, value) in &parameters {
+        match name.as_str() {
+            "since" => since = Some(value.as_str()),
+            "follow" => {
+                let invalid = |_| bad_request(format!("follow {value:?} is not valid; write true or false"));
+                follow = value.parse().map_err(invalid)?;
+            }
+            _ => filter.add(name, value).map_err(|error| bad_request(error.to_string()))?,
+        }
+    }
+    require_topologies(&log.latest().1, &filter)?;
     // A browser that reconnects sends the first URL again, and adds the header with the last event.
     let last_event = headers.get(LAST_EVENT_ID).map(HeaderValue::to_str).transpose();
     let last_event =
         last_event.map_err(|_error| bad_request(format!("{LAST_EVENT_ID} is not a valid cursor")))?;
-    let since = last_event.filter(|id| !id.is_empty()).or(since.as_deref());
+    let since = last_event.filter(|id| !id.is_empty()).or(since);
     let since = since.map(|text| Cursor::parse(text, log.epoch())).transpose();
     let since = since.map_err(|error| bad_request(error.to_string()))?;
     let permit = Arc::clone(&state.subscribers).try_acquire_owned().map_err(|_full| {
@@ -306,11 +330,13 @@ async fn events(
     })?;
     let revision = since.map_or(u64::MAX, |since| since.revision).min(log.revision());
     let subscriber = state.backend.api_counters().subscribe(revision, permit);
-    let end = match follow {
-        Some(false) => End::At(log.cursor()),
-        None | Some(true) => End::shutdown(state.shutdown.clone(), state.keep_alive_interval),
+    let end = if follow {
+        End::shutdown(state.shutdown.clone(), state.keep_alive_interval)
+    } else {
+        End::At(log.cursor())
     };
     let stream = EventStream::new(log, since, end, subscriber, state.encoder.clone());
+    let stream = stream.with_selection(Selection::new(filter, log, since));
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
     Ok(respond("text/event-stream", stream.into_body()))
@@ -330,9 +356,12 @@ fn complete_list(state: &AppState) -> BoxFuture<'static, ()> {
 
 async fn targets(
     State(state): State<Arc<AppState>>,
-    Parameters(query): Parameters<TargetsQuery>,
+    Parameters(parameters): Parameters<Vec<(String, String)>>,
 ) -> Result<Response, Problem> {
+    let query = TargetsQuery::parse(&parameters).map_err(bad_request)?;
     let (_, snapshot) = state.backend.log().snapshot();
+    require_topologies(&snapshot, &query.filter)?;
+    require_known(&snapshot, &query.filter)?;
     respond_json(&query.targets(&snapshot))
 }
 

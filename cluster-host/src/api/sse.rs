@@ -19,7 +19,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{
     backend::BoxFuture, connections::Shutdown, counters::SubscriberGuard, member_list::MemberList,
-    response::CHUNK_BYTES,
+    response::CHUNK_BYTES, selection::Selection,
 };
 use crate::clock;
 
@@ -34,6 +34,7 @@ pub(super) struct EventStream {
     end: End,
     unsent: Unsent,
     encoder: EventEncoder,
+    selection: Option<Selection>,
     subscriber: SubscriberGuard,
 }
 
@@ -88,7 +89,11 @@ impl EventStream {
         encoder: EventEncoder,
     ) -> Self {
         let subscription = log.subscribe(since.map_or(Start::Snapshot, Start::After));
-        Self { begin: None, subscription, end, unsent: Unsent::Nothing, encoder, subscriber }
+        Self { begin: None, subscription, end, unsent: Unsent::Nothing, encoder, selection: None, subscriber }
+    }
+
+    pub(super) fn with_selection(self, selection: Option<Selection>) -> Self {
+        Self { selection, ..self }
     }
 
     /// Sends no event until `begin` is ready.
@@ -111,8 +116,11 @@ impl EventStream {
             self.begin = None;
         }
         loop {
-            if let Some((chunk, revision)) = self.unsent.next_chunk(&self.encoder) {
+            if let Some((chunk, revision)) = self.unsent.next_chunk(&self.encoder, self.selection.as_mut()) {
                 self.subscriber.sent(revision);
+                if chunk.is_empty() {
+                    continue;
+                }
                 return Poll::Ready(Some(chunk));
             }
             let delivery = match &mut self.end {
@@ -126,7 +134,11 @@ impl EventStream {
                     Poll::Pending => return keep_alive.poll_tick(cx).map(|_| Some(KEEP_ALIVE.into())),
                 },
             };
-            let Some(delivery) = delivery else { return Poll::Ready(None) };
+            let Some(mut delivery) = delivery else { return Poll::Ready(None) };
+            if let (Some(selection), Delivery::Resync { snapshot, .. }) = (&mut self.selection, &mut delivery)
+            {
+                selection.restrict(snapshot);
+            }
             let revision_max = if let End::At(end) = self.end { end.revision } else { u64::MAX };
             self.unsent = Unsent::new(delivery, self.subscription.cursor(), revision_max);
         }
@@ -152,7 +164,11 @@ impl Unsent {
     }
 
     /// Returns the next chunk and the revision of the last event in it, or `None` if everything is sent.
-    fn next_chunk(&mut self, encoder: &EventEncoder) -> Option<(Bytes, u64)> {
+    fn next_chunk(
+        &mut self,
+        encoder: &EventEncoder,
+        selection: Option<&mut Selection>,
+    ) -> Option<(Bytes, u64)> {
         let (chunk, revision, is_complete) = match self {
             Self::Nothing => return None,
             Self::Resync(list) => {
@@ -161,7 +177,10 @@ impl Unsent {
                 (chunk.into(), list.revision(), is_complete)
             }
             Self::Events { batch, after, last } => {
-                let chunk = encoder.encode(batch, after, *last);
+                let chunk = match selection {
+                    Some(selection) => write_events(batch, after, *last, |event| selection.admits(event)),
+                    None => encoder.encode(batch, after, *last),
+                };
                 (chunk, after.revision, after.revision == *last)
             }
         };
@@ -178,26 +197,34 @@ impl EventEncoder {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         latest.take_if(|encoded| encoded.after != *after || encoded.last > last);
         let encoded = latest.get_or_insert_with(|| {
-            let (mut chunk, mut end) = (Vec::new(), *after);
-            write_events(&mut chunk, batch, &mut end, last);
-            chunk.shrink_to_fit();
-            EncodedEvents { after: *after, last: end.revision, chunk: chunk.into() }
+            let mut end = *after;
+            let chunk = write_events(batch, &mut end, last, |_| true);
+            EncodedEvents { after: *after, last: end.revision, chunk }
         });
         after.revision = encoded.last;
         encoded.chunk.clone()
     }
 }
 
-/// Writes the events after a cursor until the chunk is full, and moves the cursor.
-fn write_events(chunk: &mut Vec<u8>, batch: &Batch<Event>, after: &mut Cursor, last: u64) {
-    let sent = after.revision;
+/// Writes the admitted events after a cursor until a chunk is full, and moves the cursor.
+fn write_events(
+    batch: &Batch<Event>,
+    after: &mut Cursor,
+    last: u64,
+    mut admits: impl FnMut(&Event) -> bool,
+) -> Bytes {
+    let (mut chunk, sent) = (Vec::new(), after.revision);
     for (revision, event) in batch.iter().filter(|(revision, _)| (sent + 1..=last).contains(revision)) {
         if chunk.len() >= CHUNK_BYTES {
             break;
         }
-        write_event(chunk, after.epoch, event);
+        if admits(event) {
+            write_event(&mut chunk, after.epoch, event);
+        }
         after.revision = revision;
     }
+    chunk.shrink_to_fit();
+    chunk.into()
 }
 
 fn write_event(chunk: &mut Vec<u8>, epoch: Epoch, event: &Event) {

@@ -12,6 +12,7 @@ use cluster_core::{Event, Member};
 
 use super::{
     ApiArgs, CommandError, Exit,
+    filter::FilterArgs,
     follow::{ErrorLog, StreamItem, next_item, stdout_closed},
     output::{Colour, STATES, count, headline},
 };
@@ -22,6 +23,7 @@ use super::{
 The first event is a resync: the complete member list. With --since, the first event is the one
 after the cursor, or a resync if the daemon no longer has those events.
 With --follow, the command reconnects when the daemon restarts, and continues at the same position.
+With a filter, the event with which a member leaves it is shown too.
 
 Examples:
   cluster-host events --follow
@@ -38,11 +40,13 @@ pub(super) struct EventsArgs {
     #[arg(long)]
     follow: bool,
     #[command(flatten)]
+    filter: FilterArgs,
+    #[command(flatten)]
     api: ApiArgs,
 }
 
 pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let (client, filter) = (args.api.client()?, args.filter.parse()?);
     let colour = Colour::of_stdout();
     let mut print_event = |event: &Message| -> Result<(), CommandError> {
         if args.json {
@@ -54,10 +58,10 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
         Ok(out.flush()?)
     };
     if !args.follow {
-        client.past_events(args.since.as_deref()).await?.iter().try_for_each(print_event)?;
+        client.past_events(args.since.as_deref(), &filter).await?.iter().try_for_each(print_event)?;
         return Ok(Exit::Success);
     }
-    let mut events = client.events(None);
+    let mut events = client.events(None).filter(filter);
     if let Some(since) = &args.since {
         events = events.since(since);
     }

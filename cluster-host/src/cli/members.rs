@@ -10,8 +10,8 @@ use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
     member_table,
-    output::{Colour, few, plain},
-    show, watch,
+    output::{Colour, few, headline, plain},
+    print_error, show, watch,
 };
 use crate::{
     clock,
@@ -52,9 +52,20 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     }
     let response =
         client.get(format!("/v1/members?{}", args.filter.parse()?.query()).trim_end_matches('?')).await?;
-    let topologies = if args.json { Vec::new() } else { client.topologies().await?.topologies };
+    let members: Members = response.json()?;
+    let needs_topologies = !args.json || !members.complete;
+    let topologies = if needs_topologies { client.topologies().await?.topologies } else { Vec::new() };
+    for topology in topologies.iter().filter(|topology| !members.complete && !topology.status.answered) {
+        let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
+        let (name, reason) = (&topology.name, reason.unwrap_or_default());
+        print_error(&format!(
+            "warning: members may be missing, because topology {name} has not answered yet{reason}"
+        ));
+    }
+    if members.isolated && args.json {
+        print_error(&format!("warning: {ISOLATED_HELP}"));
+    }
     show(out, &response, args.json, |out| {
-        let members: Members = response.json()?;
         member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?;
         if members.isolated {
             writeln!(out, "\nisolated: {ISOLATED_HELP}")?;

@@ -1,16 +1,22 @@
 //! `[node.check]`: the check of the local application. The terms are those of
 //! [Kubernetes probes](https://kubernetes.io/docs/concepts/configuration/liveness-readiness-startup-probes/).
 
-use std::{num::NonZeroU32, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, time::Duration};
 
-use cluster_sdk::{ConfigDuration, config::ConfigError};
-use hyper::Uri;
+use cluster_sdk::{
+    ConfigDuration, Secret,
+    config::{ConfigError, key_path},
+};
+use hyper::header::{self, HeaderName};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use url::Url;
 
 /// Shorter times would only cause load.
 const TIME_MIN: Duration = Duration::from_millis(10);
 const TIME_MAX: Duration = Duration::from_hours(1);
+const HEADERS_RESERVED: [HeaderName; 3] =
+    [header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
 
 /// Check of the application, with one of `http`, `tcp` and `exec`. The node is `up` only while the check
 /// passes, also at the other nodes.
@@ -18,8 +24,16 @@ const TIME_MAX: Duration = Duration::from_hours(1);
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct CheckConfig {
-    /// URL for a GET request, such as `http://127.0.0.1:8080/health`. A status from 200 to 399 passes.
+    /// URL for a GET request, such as `http://127.0.0.1:8080/health`. A status from 200 to 399 passes. Redirects to the same
+    /// scheme, host and port are followed. Other redirects pass, with a warning.
     pub http: Option<String>,
+    /// For `http`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the certificate
+    /// must have the name in the header `host`, if that is set.
+    pub headers: BTreeMap<String, Secret>,
+    /// For `https`: PEM file with the CA certificates that verify the application. Default: those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// For `https`: whether any certificate is accepted, as by the probes of Kubernetes.
+    pub tls_skip_verify: bool,
     /// Address that must accept a connection, such as "127.0.0.1:8080". A frozen process passes this check.
     pub tcp: Option<String>,
     /// Program with its arguments, without a shell. The exit code 0 passes.
@@ -31,25 +45,40 @@ pub struct CheckConfig {
     pub interval: ConfigDuration,
     /// Time after which a check has failed. Raise it if the application can be too busy to answer in time.
     pub timeout: ConfigDuration,
-    /// Number of consecutive failures after which the node is `down`. One success makes it `up` again.
-    pub failure_threshold: NonZeroU32,
+    /// Number of consecutive failures after which the node is `down`. One success makes it `up` again. Default: two, or one
+    /// refused connection.
+    pub failure_threshold: Option<NonZeroU32>,
 }
 
 impl Default for CheckConfig {
     fn default() -> Self {
         Self {
             http: None,
+            headers: BTreeMap::new(),
+            ca_file: None,
+            tls_skip_verify: false,
             tcp: None,
             exec: None,
             pass_env: Vec::new(),
             interval: ConfigDuration::from_secs(1),
             timeout: ConfigDuration::from_secs(1),
-            failure_threshold: NonZeroU32::MIN.saturating_add(1),
+            failure_threshold: None,
         }
     }
 }
 
 impl CheckConfig {
+    /// Returns the URL in `http`, if it is valid.
+    pub(crate) fn url(&self) -> Option<Url> {
+        let text = self
+            .http
+            .as_deref()
+            .filter(|text| text.contains("://") && !text.contains(char::is_whitespace))?;
+        let url = Url::parse(text).ok()?;
+        let has_password = !url.username().is_empty() || url.password().is_some();
+        (matches!(url.scheme(), "http" | "https") && !has_password && url.port() != Some(0)).then_some(url)
+    }
+
     pub(super) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let mut require = |holds: bool, path: &str, message: &str| {
@@ -61,11 +90,49 @@ impl CheckConfig {
             "",
             "set exactly one of `http`, `tcp` and `exec`",
         );
+        let is_https = self.url().is_some_and(|url| url.scheme() == "https");
+        if self.http.is_some() && self.url().is_none() {
+            require(
+                false,
+                "http",
+                "is not a URL such as http://127.0.0.1:8080/health; write a password in `headers`",
+            );
+        } else {
+            require(
+                self.http.is_some() || self.headers.is_empty(),
+                "headers",
+                "has no effect without `http`",
+            );
+            require(
+                is_https || self.ca_file.is_none(),
+                "ca_file",
+                "has no effect without a URL with https://",
+            );
+            require(
+                is_https || !self.tls_skip_verify,
+                "tls_skip_verify",
+                "has no effect without a URL with https://",
+            );
+        }
         require(
-            self.http.as_deref().is_none_or(is_plain_url),
+            cfg!(feature = "tls") || !is_https,
             "http",
-            "is not a URL such as http://127.0.0.1:8080/health; for TLS or a password, use `exec` with curl",
+            "needs TLS; build this program with the feature `tls`",
         );
+        require(
+            self.ca_file.is_none() || !self.tls_skip_verify,
+            "ca_file",
+            "has no effect with `tls_skip_verify`",
+        );
+        for name in self.headers.keys() {
+            let (path, name) = (key_path("headers", name), name.parse::<HeaderName>().ok());
+            require(name.is_some(), &path, "is not the name of a header");
+            require(
+                name.is_none_or(|name| !HEADERS_RESERVED.contains(&name)),
+                &path,
+                "is set by the check; remove it",
+            );
+        }
         require(self.tcp.as_deref().is_none_or(has_port), "tcp", "is not an address such as 127.0.0.1:8080");
         require(
             self.exec.as_ref().is_none_or(|words| !words.is_empty()),
@@ -78,13 +145,6 @@ impl CheckConfig {
         }
         errors
     }
-}
-
-fn is_plain_url(text: &str) -> bool {
-    let Ok(uri) = text.parse::<Uri>() else { return false };
-    let is_valid =
-        |authority: &str| Some(authority) == uri.host() || has_port(authority) && !authority.contains('@');
-    uri.scheme_str() == Some("http") && uri.authority().is_some_and(|authority| is_valid(authority.as_str()))
 }
 
 fn has_port(text: &str) -> bool {

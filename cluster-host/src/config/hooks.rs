@@ -26,13 +26,15 @@ pub const HOOKS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
 /// Limit of `topologies` and of `nodes`.
 const FILTERS_MAX: usize = 256;
-/// Limits of `timeout`.
+/// Limits of `timeout` and `debounce`.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 /// Limit of the response to a POST request.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// Prefix of the variables that describe the event.
 const VARIABLES: &str = "CLUSTER_";
+/// Prefix of the variables of the `cluster-host` command, such as its token file.
+const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 
 /// `[[on_event]]`: a command or a POST request for each event. Events are delivered in order, and repeated
 /// until they succeed.
@@ -61,6 +63,10 @@ pub struct HookConfig {
     /// one.
     #[serde(default)]
     pub nodes: Option<Vec<String>>,
+    /// Time without a matching event after which the hook runs once, with all members. It also runs at the start. Set it if the
+    /// hook rewrites a file. Example: "200ms". Default: the hook runs for each event.
+    #[serde(default)]
+    pub debounce: Option<ConfigDuration>,
     /// Time limit of one attempt. A command that exceeds it is killed, together with the processes that it
     /// started.
     #[serde(default = "timeout_default")]
@@ -197,6 +203,9 @@ impl HookConfig {
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&timeout.get()) {
             error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
         }
+        if let Some(debounce) = self.debounce.filter(|it| !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&it.get())) {
+            error("debounce", format!("{debounce} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+        }
         if self.give_up_after.is_some_and(|after| after.get().is_zero()) {
             error("give_up_after", "must be greater than 0".to_owned());
         }
@@ -233,7 +242,12 @@ impl HookConfig {
         for (index, _) in command.iter().enumerate().filter(|(_, word)| word.contains('\0')) {
             error(&format!("command[{index}]"), "the argument contains a NUL byte");
         }
-        for name in self.env.0.keys().filter(|name| name.starts_with(VARIABLES)) {
+        for name in self
+            .env
+            .0
+            .keys()
+            .filter(|name| name.starts_with(VARIABLES) && !name.starts_with(COMMAND_LINE_VARIABLES))
+        {
             error(
                 &key_path("env", name),
                 "variables that start with CLUSTER_ describe the event and cannot be set",

@@ -33,13 +33,17 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         warn("plugins", message, reason.help().unwrap_or_default());
     }
     warn_about_local_node(loaded, &mut warn);
+    if loaded.config.dns.as_ref().is_some_and(|dns| !dns.listen.ip().is_loopback()) {
+        let message = "any machine that reaches this address can read the addresses of the members";
+        warn("dns.listen", message.to_owned(), "use a loopback address, or limit the port with a firewall");
+    }
     let Config { on_event: hooks, state, node, .. } = &loaded.config;
     let help = match (state.enabled, &state.directory) {
         (false, _) => Some("set `enabled = true` in [state]"),
         (true, None) if node.is_none() => Some("set `directory` in [state]"),
         (true, _) => None,
     };
-    if let Some(help) = help.filter(|_| !hooks.is_empty()) {
+    if let Some(help) = help.filter(|_| hooks.iter().any(|hook| hook.debounce.is_none())) {
         let message = "after a restart of the daemon, hooks miss the events that were not delivered";
         warn("on_event", message.to_owned(), help);
     }
@@ -85,7 +89,6 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
 }
 
 fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
-    let topologies = &loaded.config.topologies;
     for name in &loaded.unannounced {
         let message = format!(
             "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
@@ -95,14 +98,6 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
             message,
             "add [failure_detector] on all nodes, and do not turn it off in the topology",
         );
-    }
-    let has_no_name =
-        |topology: &TopologyConfig| topology.connect.connector().is_none_or(|it| it.name == "tcp");
-    if loaded.config.failure_detector.is_some()
-        && loaded.config.node.is_none()
-        && topologies.values().all(has_no_name)
-    {
-        warn("failure_detector", "has no effect without a local node".to_owned(), "set `name` in [node]");
     }
 }
 

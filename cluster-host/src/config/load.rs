@@ -196,6 +196,9 @@ impl ConfigParser {
         if self.is_valid("api") {
             self.report("api", config.api.errors());
         }
+        if let Some(dns) = config.dns.as_ref().filter(|_| self.is_valid("dns")) {
+            self.report("dns", dns.errors());
+        }
         if self.is_valid("node") {
             self.report("node", config.node_errors());
         }

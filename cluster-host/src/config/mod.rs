@@ -30,6 +30,7 @@
 mod check;
 mod connect;
 mod diagnostic;
+mod dns;
 mod document;
 mod expand;
 mod failure_detector;
@@ -54,6 +55,7 @@ pub use self::{
     check::CheckConfig,
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
     diagnostic::{ConfigErrors, Diagnostic, DiagnosticOrigin, LoadedConfig, Severity},
+    dns::DnsConfig,
     failure_detector::FailureDetectorConfig,
     hooks::{EventName, HOOKS_MAX, HookConfig},
     lints::warnings,

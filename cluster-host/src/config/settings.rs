@@ -13,8 +13,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig, TopologyConfig,
-    failure_detector::ADVERTISE_ATTRIBUTE, node, topology,
+    DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
+    TopologyConfig, failure_detector::ADVERTISE_ATTRIBUTE, node, topology,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -27,7 +27,7 @@ pub struct Config {
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
     #[schemars(with = "String")]
     pub cluster: String,
-    /// The local node: the node next to the daemon.
+    /// The local node: the node next to the daemon. Without a node, the daemon only watches the members.
     #[serde(default)]
     pub node: Option<NodeConfig>,
     /// The topologies by name.
@@ -40,6 +40,9 @@ pub struct Config {
     /// The HTTP API.
     #[serde(default)]
     pub api: ApiConfig,
+    /// The DNS interface. The table enables it.
+    #[serde(default)]
+    pub dns: Option<DnsConfig>,
     /// Plugin files that may be loaded.
     #[serde(default)]
     pub plugins: PluginsConfig,
@@ -142,6 +145,9 @@ impl Config {
         });
         let paths = tls.into_iter().flatten().flatten();
         let paths = paths.chain(&mut self.api.token_file).chain(&mut self.plugins.lock);
+        let paths = paths.chain(
+            self.node.iter_mut().flat_map(|node| &mut node.check).flat_map(|check| &mut check.ca_file),
+        );
         for path in paths.chain(&mut self.state.directory) {
             *path = directory.join(&path);
         }

@@ -118,7 +118,7 @@ fn reports_all_errors_together() {
         [plugin]
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
             host.toml:4: node.name: node name "app@" is not of the form name@host
             host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `name`
             host.toml:6: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
@@ -145,7 +145,7 @@ fn reports_all_errors_together() {
             host.toml:22: topologies.three.connect: a topology has one connector, not `exec` and `tcp`
             host.toml:23: topologies.three.prune: expected "never" or a table such as { after = "10s" }, found string "always"
             host.toml:24: topologies."not good": topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
-            host.toml:27: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            host.toml:27: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
         "#]],
     );
 }

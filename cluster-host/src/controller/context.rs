@@ -13,4 +13,6 @@ pub(crate) struct Context {
     pub(crate) local_node: LocalNodeTracker,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) meters: Arc<Counters>,
+    /// Address of the API, if it is served.
+    pub(crate) api: Option<cluster_client::Address>,
 }

@@ -61,6 +61,14 @@ pub enum StartError {
     /// The failure detector cannot read its secret, or open its port. (operator)
     #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
     FailureDetector(Reason),
+    /// The DNS interface cannot open its port. (operator)
+    #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
+    Dns {
+        /// Value of `listen`.
+        address: std::net::SocketAddr,
+        /// Error of the system.
+        error: std::io::Error,
+    },
     /// The state directory cannot be used. (operator)
     #[error(transparent)]
     State(#[from] StateError),
@@ -145,7 +153,8 @@ impl DesiredState {
             let plugin = resolver.resolve(name, &strategy)?;
             let connector = desired.connector(&resolver, name, topology)?;
             let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
-            let (config, uses_failure_detector) = (topology.clone(), topology.failure_detector);
+            let (config, uses_failure_detector) =
+                (topology.clone(), topology.failure_detector && config.failure_detector.is_some());
             let connector_isolation =
                 connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
             let part = DesiredTopology {
@@ -158,9 +167,6 @@ impl DesiredState {
             };
             desired.topologies.insert(name.clone(), part);
         }
-        // The failure detector runs only for a local node.
-        let has_detector = config.failure_detector.is_some() && (config.node.is_some() || desired.attaches());
-        desired.topologies.values_mut().for_each(|topology| topology.uses_failure_detector &= has_detector);
         desired.config = config;
         Ok(desired)
     }

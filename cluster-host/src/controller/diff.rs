@@ -67,6 +67,7 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
     ("failure_detector.disconnect_after", |one, other| disconnect_after(one) != disconnect_after(other)),
     ("api", |one, other| one.api != other.api),
+    ("dns", |one, other| one.dns != other.dns),
     ("reload", |one, other| one.reload != other.reload),
     ("state", |one, other| one.state != other.state),
 ];

@@ -242,6 +242,11 @@ impl LocalNodeTracker {
         !self.reports.is_empty()
     }
 
+    /// Whether the daemon has no node, and expects none.
+    pub(super) fn is_watcher(&self) -> bool {
+        self.local.name.is_none() && !self.is_expected()
+    }
+
     /// Removes a connector with its report.
     pub(crate) fn remove_connector(&mut self, id: ConnectorId) {
         self.reports.remove(&id);

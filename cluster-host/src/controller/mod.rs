@@ -137,7 +137,7 @@ impl Controller {
         detector: Option<FailureDetector>,
         random: fastrand::Rng,
     ) -> Self {
-        let hooks = Hooks::new(events.directory());
+        let hooks = Hooks::new(events.directory(), ctx.api.clone());
         Self {
             membership,
             events,
@@ -406,8 +406,10 @@ impl Controller {
         if presence.is_ok() {
             self.membership.set_presence(presence, now);
         }
-        if let (Some(detector), Some(local)) = (&mut self.detector, tracker.description()) {
-            detector.set_local(local);
+        match (&mut self.detector, tracker.description()) {
+            (Some(detector), Some(local)) => detector.set_local(local),
+            (Some(detector), None) if tracker.is_watcher() => detector.set_watcher(),
+            _ => {}
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use cluster_client::Address;
 use cluster_sdk::{
     http::{HttpClient, HttpError, Url},
     process::{Command, CommandError},
@@ -10,6 +11,7 @@ use cluster_sdk::{
 use super::cloud_event::CloudEvent;
 use crate::config::HookConfig;
 
+const API_VARIABLE: &str = "CLUSTER_HOST_API";
 const CONTENT_TYPE: &str = "application/cloudevents+json";
 
 #[derive(Debug)]
@@ -45,12 +47,19 @@ impl Action {
         }
     }
 
-    /// Attempts to deliver an event once.
-    pub(super) async fn deliver(&self, event: &CloudEvent) -> Result<(), DeliveryError> {
+    /// Attempts to deliver an event once. A command also receives the address of the `api`, unless it has its own.
+    pub(super) async fn deliver(
+        &self,
+        event: &CloudEvent,
+        api: Option<&Address>,
+    ) -> Result<(), DeliveryError> {
         match self {
             Self::Command(config) => {
                 let words = config.command.as_deref().unwrap_or_default();
                 let command = Command::new(words, config.environment()).env("CLUSTER_HOOK", &config.name);
+                let api = api.filter(|_| !config.env.0.contains_key(API_VARIABLE));
+                let command =
+                    api.into_iter().fold(command, |command, api| command.env(API_VARIABLE, api.to_string()));
                 let variables = event.variables.iter();
                 let command = variables.fold(command, |command, (name, value)| command.env(name, value));
                 command.input(&event.body).timeout(config.timeout.get()).run().await?;

@@ -1,11 +1,11 @@
 //! The filters of a hook: kinds of events, topologies and names of nodes.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::SystemTime};
 
-use cluster_core::{Event, EventKind, TopologyName};
+use cluster_core::{Event, EventKind, Member, Snapshot, TopologyName};
 use wildmatch::WildMatch;
 
-use crate::config::HookConfig;
+use crate::{config::HookConfig, status::Unknown};
 
 /// An event must match each filter that is set.
 #[derive(Debug)]
@@ -24,6 +24,16 @@ impl Filter {
             topologies: config.topologies.as_ref().map(|names| names.iter().cloned().collect()),
             nodes: nodes.map(|patterns| patterns.iter().map(|pattern| WildMatch::new(pattern)).collect()),
         }
+    }
+
+    /// Returns why the members of the hook are unknown, if no other node of its topologies is up.
+    pub(super) fn unknown(&self, snapshot: &Snapshot, now: SystemTime) -> Option<Unknown> {
+        let is_named =
+            |name: &TopologyName| self.topologies.as_ref().is_none_or(|it| it.contains(name.as_str()));
+        let is_selected =
+            |member: &&Member| member.topologies.iter().any(|topology| is_named(&topology.name));
+        let members = || snapshot.members.values().map(AsRef::as_ref).filter(is_selected);
+        if members().any(Member::is_up) { None } else { Unknown::of(snapshot, is_named, members(), now) }
     }
 
     pub(super) fn matches(&self, event: &Event) -> bool {

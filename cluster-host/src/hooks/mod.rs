@@ -10,7 +10,8 @@
 //! saved after that. So a crash repeats events, and never skips any. If the log no longer has the next event,
 //! the hook receives one `resync` event with all members.
 //!
-//! A new hook starts with the events from now on.
+//! A new hook starts with the events from now on. A hook with `debounce` receives only resyncs: one at its start, and
+//! one after each burst of events.
 
 mod checkpoint;
 mod cloud_event;
@@ -28,6 +29,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_client::Address;
 use cluster_core::EventLog;
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::warn;
@@ -73,6 +75,8 @@ pub struct HookChanges {
 pub(crate) struct Hooks {
     /// Directory of the saved state. Without it, no positions are saved.
     state: Option<PathBuf>,
+    /// Address of the API, for commands.
+    api: Option<Address>,
     running: BTreeMap<String, RunningHook>,
     /// Removed hooks that may still deliver an event.
     stopping: BTreeMap<String, JoinHandle<()>>,
@@ -86,8 +90,8 @@ struct RunningHook {
 }
 
 impl Hooks {
-    pub(crate) fn new(state: Option<&Path>) -> Self {
-        Self { state: state.map(Path::to_owned), ..Self::default() }
+    pub(crate) fn new(state: Option<&Path>, api: Option<Address>) -> Self {
+        Self { state: state.map(Path::to_owned), api, ..Self::default() }
     }
 
     /// Starts, changes and removes hooks, so that those of the configuration run. Unchanged hooks continue.
@@ -106,8 +110,12 @@ impl Hooks {
                 running.update(hook);
                 continue;
             }
-            let ctx =
-                HookContext { log: log.clone(), status: Arc::clone(status), cluster: Arc::clone(&cluster) };
+            let ctx = HookContext {
+                log: log.clone(),
+                status: Arc::clone(status),
+                cluster: Arc::clone(&cluster),
+                api: self.api.clone(),
+            };
             let running = self.start(hook, ctx);
             self.running.insert(hook.name.clone(), running);
         }

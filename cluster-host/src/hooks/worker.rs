@@ -6,11 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_client::{Hook, HookFailure};
+use cluster_client::{Address, Hook, HookFailure};
 use cluster_core::{Backoff, Cursor, Delivery, Epoch, Event, EventLog, Snapshot, Start, Subscription};
 use tokio::{
     sync::watch,
-    time::{sleep, sleep_until},
+    time::{sleep, sleep_until, timeout_at},
 };
 use tracing::{error, info, warn};
 
@@ -21,6 +21,11 @@ use super::{
     filter::Filter,
 };
 use crate::{clock, config::HookConfig, status::HostStatus};
+
+/// Number of times that `debounce` may pass before the hook runs in spite of further events.
+const DEBOUNCES_MAX: u32 = 10;
+/// Time after the start of a hook in which the local node alone is not a list, while the other members are unknown.
+const FIRST_LIST_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Worker {
     name: String,
@@ -33,6 +38,8 @@ pub(super) struct Worker {
     checkpoint: Checkpoint,
     /// Reason of the next resync, if the saved position was unreadable.
     resync_reason: Option<String>,
+    /// Time of the start or of a change of the settings, until the hook has run once after it.
+    started: Option<Instant>,
 }
 
 /// Parts of the host that a hook uses.
@@ -41,6 +48,7 @@ pub(super) struct HookContext {
     pub(super) log: EventLog,
     pub(super) status: Arc<HostStatus>,
     pub(super) cluster: Arc<str>,
+    pub(super) api: Option<Address>,
 }
 
 /// Settings of a hook, and whether it has to stop.
@@ -63,6 +71,7 @@ pub(super) enum StopRequest {
 pub(super) struct HookSpec {
     filter: Filter,
     action: Action,
+    debounce: Option<Duration>,
     backoff: Backoff,
     give_up_after: Option<Duration>,
 }
@@ -109,18 +118,28 @@ impl Worker {
         let position = subscription.cursor();
         ctx.status.hooks.add(name, spec.action.to_string(), position);
         let name = name.to_owned();
-        let worker = Self { name, ctx, control, spec, subscription, position, checkpoint, resync_reason };
+        let worker = Self {
+            name,
+            ctx,
+            control,
+            spec,
+            subscription,
+            position,
+            checkpoint,
+            resync_reason,
+            started: Some(clock::now().instant),
+        };
         worker.note_saved(saved);
         worker
     }
 
     /// Delivers events until the hook is stopped or the event log ends.
     pub(super) async fn run(mut self) {
-        while let Some(event) = self.next_event().await {
+        while let Some(event) = self.next_document().await {
             match self.deliver(&event).await {
                 DeliveryOutcome::Done => {
                     self.checkpoint.note_delivery();
-                    self.resync_reason = None;
+                    (self.resync_reason, self.started) = (None, None);
                     self.advance(event.cursor);
                 }
                 DeliveryOutcome::Interrupted if self.stop_request().is_some() => break,
@@ -131,11 +150,71 @@ impl Worker {
         self.save().await;
     }
 
-    /// Waits for the next event that matches the filters. Returns `None` at the end.
-    async fn next_event(&mut self) -> Option<CloudEvent> {
+    /// Waits for the next document to deliver. Returns `None` at the end.
+    async fn next_document(&mut self) -> Option<CloudEvent> {
+        loop {
+            let event = self.next_event().await?;
+            let Some(debounce) = self.spec.debounce else {
+                let Some(event) = event else { continue };
+                return Some(event);
+            };
+            let (control, spec) = (self.control.clone(), Arc::clone(&self.spec));
+            tokio::select! {
+                biased;
+                // The run at the next start replaces this one.
+                () = changed(&control, &spec, |_| true) => {
+                    if self.stop_request().is_some() {
+                        return None;
+                    }
+                    self.reload();
+                }
+                resync = self.after_burst(debounce) => return resync,
+            }
+        }
+    }
+
+    /// Waits until the matching events have paused, and the members are known. Returns a resync.
+    async fn after_burst(&mut self, debounce: Duration) -> Option<CloudEvent> {
+        let mut is_logged = false;
+        loop {
+            let latest = clock::now().instant + debounce * DEBOUNCES_MAX;
+            let mut due = clock::now().instant + debounce;
+            while let Ok(delivery) = timeout_at(due.min(latest).into(), self.subscription.next()).await {
+                if let Delivery::Events(batch) = delivery?
+                    && batch.iter().any(|(_, event)| self.spec.filter.matches(event))
+                {
+                    due = clock::now().instant + debounce;
+                }
+            }
+            let ((cursor, snapshot), now) = (self.ctx.log.latest(), clock::now());
+            // The last survivor of a cluster must be able to remove the others from its file.
+            let is_alone = snapshot.up().any(|member| member.is_self)
+                && self.started.is_none_or(|started| now.instant >= started + FIRST_LIST_MAX);
+            let Some(unknown) = self.spec.filter.unknown(&snapshot, now.wall).filter(|_| !is_alone) else {
+                self.subscription = self.ctx.log.subscribe(Start::After(cursor));
+                let reason =
+                    if self.started.is_some() { "the hook has started" } else { "the members have changed" };
+                let node = self.ctx.status.node();
+                let origin = EventOrigin { cluster: &self.ctx.cluster, node: node.as_ref() };
+                let resync = CloudEvent::resync(cursor, &snapshot, reason, origin, now.wall);
+                return resync.inspect_err(|error| error!(hook = self.name, err = %error, "bug: cannot write the members as JSON")).ok();
+            };
+            if !std::mem::replace(&mut is_logged, true) {
+                info!(hook = self.name, reason = %unknown, "hook waits until the members are known");
+            }
+        }
+    }
+
+    /// Waits for the next event that matches the filters. Returns `None` at the end, and no event if the first run of
+    /// a hook with `debounce` is due.
+    #[expect(clippy::option_option, reason = "the outer value ends the task with `?`")]
+    async fn next_event(&mut self) -> Option<Option<CloudEvent>> {
         loop {
             if matches!(self.stop_request(), Some(StopRequest::Abort(_))) {
                 return None;
+            }
+            if self.started.is_some() && self.spec.debounce.is_some() {
+                return Some(None);
             }
             let save_due = self.checkpoint.save_due(self.position);
             if save_due.is_some_and(|due| due <= clock::now().instant) {
@@ -148,7 +227,7 @@ impl Worker {
                 () = changed(&self.control, &self.spec, StopRequest::is_abort) => self.reload(),
                 delivery = self.subscription.next() => {
                     if let Some(event) = self.take_first(delivery?) {
-                        return Some(event);
+                        return Some(Some(event));
                     }
                 }
                 () = until(save_due) => {}
@@ -201,7 +280,7 @@ impl Worker {
         let mut logged = String::new();
         loop {
             let delivered = tokio::select! {
-                delivered = spec.action.deliver(event) => delivered,
+                delivered = spec.action.deliver(event, self.ctx.api.as_ref()) => delivered,
                 () = stop_deadline(&self.control) => return DeliveryOutcome::Interrupted,
             };
             let now = clock::now();
@@ -246,7 +325,7 @@ impl Worker {
         let spec = Arc::clone(&self.control.borrow().spec);
         if !Arc::ptr_eq(&spec, &self.spec) {
             self.ctx.status.hooks.add(&self.name, spec.action.to_string(), self.position);
-            self.spec = spec;
+            (self.spec, self.started) = (spec, Some(clock::now().instant));
         }
         self.subscription = self.ctx.log.subscribe(Start::After(self.position));
     }
@@ -294,6 +373,7 @@ impl HookSpec {
         Self {
             filter: Filter::new(config),
             action: Action::new(config),
+            debounce: config.debounce.map(Into::into),
             backoff: config.retry.into(),
             give_up_after: config.give_up_after.map(Into::into),
         }

@@ -1,6 +1,7 @@
 //! Builds and starts a host.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -12,7 +13,10 @@ use cluster_core::{
     membership::MembershipOptions,
 };
 use cluster_plugin::PluginRegistry;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinHandle,
+};
 use tracing::warn;
 
 use super::{Host, HostHandle, RETENTION_EVENTS_MAX};
@@ -148,6 +152,7 @@ impl HostBuilder {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
         let counters = Arc::new(Counters::new(now.wall, &config.cluster));
+        let servers = Servers::bind(&config, api, probes)?;
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
         log_replacements(&PluginRegistry::new(), &registry);
@@ -162,6 +167,7 @@ impl HostBuilder {
             local_node,
             readiness: Arc::new(Readiness::default()),
             meters: Arc::clone(&counters),
+            api: servers.api.as_ref().map(Listener::client_address),
         };
         let start_detector =
             |config| FailureDetector::start(config, &desired.config.cluster, Arc::clone(&counters));
@@ -203,15 +209,55 @@ impl HostBuilder {
         }
         controller.flush_outputs();
         let (stop, stopping) = watch::channel(None);
-        let backend = Arc::new(handle.clone());
-        let api = api.map(|listener| {
-            let stopped = stopped(stopping.clone());
-            tokio::spawn(api::serve(listener, Arc::<HostHandle>::clone(&backend), Limits::default(), stopped))
-        });
-        let probes = probes
-            .map(|listener| tokio::spawn(api::serve_probes(listener, backend, stopped(stopping.clone()))));
+        let servers = servers.start(&handle, &stopping);
         let controller = tokio::spawn(controller.run(requests, stop_reason(stopping)));
-        Ok(Host { handle, stop, controller, servers: [api, probes].into_iter().flatten().collect() })
+        Ok(Host { handle, stop, controller, servers })
+    }
+}
+
+/// Listening sockets of a host.
+struct Servers {
+    api: Option<Listener>,
+    probes: Option<Listener>,
+    #[cfg(feature = "dns")]
+    dns: Option<crate::dns::DnsServer>,
+}
+
+impl Servers {
+    #[cfg_attr(
+        not(feature = "dns"),
+        expect(unused_variables, reason = "the configuration refuses the table")
+    )]
+    fn bind(config: &Config, api: Option<Listener>, probes: Option<Listener>) -> Result<Self, StartError> {
+        #[cfg(feature = "dns")]
+        let bind = |dns| {
+            crate::dns::DnsServer::bind(dns).map_err(|error| StartError::Dns { address: dns.listen, error })
+        };
+        Ok(Self {
+            api,
+            probes,
+            #[cfg(feature = "dns")]
+            dns: config.dns.as_ref().map(bind).transpose()?,
+        })
+    }
+
+    fn start(
+        self,
+        handle: &HostHandle,
+        stopping: &watch::Receiver<Option<Stop>>,
+    ) -> Vec<JoinHandle<io::Result<()>>> {
+        let (backend, stopped) = (|| Arc::new(handle.clone()), || stopped(stopping.clone()));
+        let mut servers = Vec::new();
+        servers
+            .extend(self.api.map(|it| tokio::spawn(api::serve(it, backend(), Limits::default(), stopped()))));
+        servers.extend(self.probes.map(|it| tokio::spawn(api::serve_probes(it, backend(), stopped()))));
+        #[cfg(feature = "dns")]
+        servers.extend(
+            self.dns.map(|it| {
+                tokio::spawn(it.serve(handle.log.clone(), Arc::clone(&handle.counters), stopped()))
+            }),
+        );
+        servers
     }
 }
 

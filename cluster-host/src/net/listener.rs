@@ -4,7 +4,7 @@ use std::{
     fmt,
     fs::{self, File},
     io,
-    net::{SocketAddr, TcpListener},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     os::unix::{
         fs::{FileTypeExt, MetadataExt, PermissionsExt},
         net::{UnixListener, UnixStream},
@@ -185,6 +185,29 @@ impl fmt::Display for ListenAddress {
 }
 
 impl Listener {
+    /// Returns the address at which a command on this machine reaches the listener.
+    pub(crate) fn client_address(&self) -> cluster_client::Address {
+        let mut address = match self.address() {
+            ListenAddress::Unix(path) => {
+                return cluster_client::Address::Unix(
+                    std::path::absolute(path).unwrap_or_else(|_| path.clone()),
+                );
+            }
+            ListenAddress::Tcp(address) => *address,
+        };
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        match self.access.tls {
+            Some(_) => cluster_client::Address::Https(address.to_string()),
+            None => cluster_client::Address::Http(address.to_string()),
+        }
+    }
+
     /// Listens at an address that only this machine can reach. The socket file of a process that has ended is
     /// replaced.
     ///

@@ -12,10 +12,16 @@ mod tls;
 #[cfg(not(feature = "tls"))]
 #[path = "tls_disabled.rs"]
 mod tls;
+#[cfg(feature = "tls")]
+mod tls_client;
 mod tls_config;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::client_credentials::CredentialFiles;
+#[cfg(not(feature = "tls"))]
+pub(crate) use self::tls::TlsClient;
+#[cfg(feature = "tls")]
+pub(crate) use self::tls_client::TlsClient;
 pub(crate) use self::{access::Access, listener::ListeningSocket, socket::Socket, tls::Tls};
 pub use self::{
     access::AccessConfig,

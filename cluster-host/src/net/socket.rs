@@ -13,7 +13,7 @@ use tokio::{
 #[cfg(feature = "tls")]
 use tokio_rustls::TlsStream;
 
-/// A connection to the API.
+/// A connection to the API, or of the check.
 #[derive(Debug)]
 pub(crate) enum Socket {
     Unix(UnixStream),

@@ -26,3 +26,26 @@ impl Tls {
         match *self {}
     }
 }
+
+/// Client that cannot connect. The configuration refuses a check with `https`.
+#[derive(Debug)]
+pub(crate) struct TlsClient;
+
+impl TlsClient {
+    pub(crate) fn new(_ca_file: Option<std::path::PathBuf>, _skips_verification: bool) -> Self {
+        Self
+    }
+
+    #[expect(
+        clippy::unused_async,
+        clippy::needless_pass_by_ref_mut,
+        reason = "the signature is that with the feature `tls`"
+    )]
+    pub(crate) async fn connect(
+        &mut self,
+        _host: &str,
+        _stream: tokio::net::TcpStream,
+    ) -> anyhow::Result<super::socket::Socket> {
+        anyhow::bail!("this program has no TLS")
+    }
+}

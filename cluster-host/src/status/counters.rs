@@ -43,6 +43,21 @@ pub(crate) enum DatagramResult {
     UnknownSession,
 }
 
+/// Labels of [`QueryResult`], in its order.
+const QUERY_RESULTS: [&str; 6] = ["noerror", "nxdomain", "servfail", "refused", "malformed", "dropped"];
+
+/// The result of a DNS query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QueryResult {
+    NoError,
+    NxDomain,
+    ServFail,
+    Refused,
+    Malformed,
+    /// A response could not be sent, or a connection was closed to make room.
+    Dropped,
+}
+
 /// The counters of one host.
 #[derive(Debug)]
 pub struct Counters {
@@ -50,6 +65,9 @@ pub struct Counters {
     pub(crate) cluster: String,
     events: [AtomicU64; EVENT_KINDS.len()],
     datagrams: [AtomicU64; DATAGRAM_RESULTS.len()],
+    queries: [AtomicU64; QUERY_RESULTS.len()],
+    /// Number of host names of members that the DNS interface cannot resolve.
+    pub(crate) unresolved_hosts: AtomicU64,
     connected: AtomicU64,
     connect_failed: AtomicU64,
     reloads_applied: AtomicU64,
@@ -82,6 +100,8 @@ impl Counters {
             cluster: cluster.to_owned(),
             events: array::from_fn(|_| AtomicU64::new(0)),
             datagrams: array::from_fn(|_| AtomicU64::new(0)),
+            queries: array::from_fn(|_| AtomicU64::new(0)),
+            unresolved_hosts: AtomicU64::new(0),
             connected: AtomicU64::new(0),
             connect_failed: AtomicU64::new(0),
             reloads_applied: AtomicU64::new(0),
@@ -126,6 +146,17 @@ impl Counters {
 
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = (&'static str, u64)> {
         DATAGRAM_RESULTS.into_iter().zip(self.datagrams.iter().map(|count| count.load(Relaxed)))
+    }
+
+    /// Counts a DNS query.
+    pub(crate) fn query(&self, result: QueryResult) {
+        if let Some(count) = self.queries.get(result as usize) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn queries(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        QUERY_RESULTS.into_iter().zip(self.queries.iter().map(|count| count.load(Relaxed)))
     }
 
     /// Counts a reload that was applied or refused.

@@ -5,6 +5,7 @@ mod hooks;
 mod plugins;
 mod readiness;
 mod topologies;
+mod unknown;
 
 pub use self::{
     counters::Counters,
@@ -16,4 +17,5 @@ pub(crate) use self::{
     plugins::plugin_list,
     readiness::{Readiness, ReadinessInputs},
     topologies::{HostStatus, TopologyStats},
+    unknown::Unknown,
 };

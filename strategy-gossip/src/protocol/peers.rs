@@ -14,6 +14,7 @@ use std::{
 
 use cluster_sdk::{Changes, Node, NodeName};
 
+use super::watcher::is_watcher;
 use crate::{
     allow::Allow,
     config::Config,
@@ -75,6 +76,8 @@ pub(super) struct Peers {
     names_max: usize,
     allow: Allow,
     peers: BTreeMap<NodeName, Peer>,
+    /// Whether there has been a peer that is not a watcher.
+    pub(super) has_had_node: bool,
     /// Number of peers that have left.
     left: usize,
     /// Names by machine, except for the local machine.
@@ -132,6 +135,7 @@ impl Peers {
             names_max: usize::try_from(config.max_new_node_names.get()).unwrap_or(usize::MAX),
             allow: Allow::new(config.allow.clone()),
             peers: BTreeMap::new(),
+            has_had_node: false,
             left: 0,
             hosts: HashMap::new(),
             names: HashSet::new(),
@@ -143,9 +147,9 @@ impl Peers {
         }
     }
 
-    /// Whether a node with this name may be a member.
-    pub(super) fn is_allowed(&self, name: &NodeName) -> bool {
-        self.allow.host(name.host())
+    /// Whether a node with this name may be a member, or a watcher at this address may take part.
+    pub(super) fn is_allowed(&self, name: &NodeName, from: Ipv4Addr) -> bool {
+        if is_watcher(name) { self.is_allowed_address(from) } else { self.allow.host(name.host()) }
     }
 
     /// Whether an address may receive heartbeats.
@@ -225,7 +229,9 @@ impl Peers {
         needs_proof: bool,
     ) {
         let (name, incarnation) = (node.name(), node.incarnation());
-        let Some(received_at) = now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name)) else {
+        let Some(received_at) =
+            now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name, heartbeat.from))
+        else {
             return;
         };
         if self.names.contains(&self.hasher.hash_one(name))
@@ -390,12 +396,12 @@ impl Peers {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.is_pending = false;
             let list = if peer.has_left { &mut removals } else { &mut upserts };
-            list.push(peer.node.clone());
+            list.extend((!is_watcher(&name)).then(|| peer.node.clone()));
         }
         self.has_change = false;
         self.reported_at = Some(now);
         self.remove_silent(now);
-        let alive = self.peers.values().filter(|peer| !peer.has_left);
+        let alive = self.peers.values().filter(|peer| !peer.has_left && !is_watcher(peer.node.name()));
         let timeout = alive.map(|peer| peer.interval).max().map(|interval| self.timeout(interval));
         let ttl = timeout.unwrap_or(self.heartbeat_timeout);
         Some(Changes::default().with_ttl(ttl).with_upserts(upserts).with_removals(removals))
@@ -422,6 +428,7 @@ impl Peers {
         }
         peer.is_pending = true;
         self.has_change = true;
+        self.has_had_node |= !peer.has_left && !is_watcher(&name);
         self.left += usize::from(peer.has_left);
         self.names.insert(self.hasher.hash_one(&name));
         if !peer.from.is_loopback() {

@@ -234,7 +234,7 @@ fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
     let now = now();
     assert_eq!(member.poll_transmit(now).len(), 2, "a heartbeat from before the start of the observer");
     exchange([&mut member, &mut observer], now);
-    assert!(member.poll_changes(now.instant).is_none());
+    assert!(member.poll_changes(now.instant).is_none_or(|changes| changes.upserts.is_empty()));
     assert_eq!(
         format!("{:?}", observer.poll_changes(now.instant).unwrap().upserts),
         r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2"})]"#

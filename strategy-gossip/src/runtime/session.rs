@@ -35,6 +35,8 @@ const LEAVE_COPIES: usize = 3;
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
 /// Time after a change of the local node in which messages of its previous incarnation may still arrive.
 const LATE_MAX: Duration = Duration::from_secs(2);
+/// Time after the first node in which a watcher receives the others.
+const FIRST_LIST_TIME: Duration = Duration::from_secs(1);
 /// Time after the last such datagram when a problem that datagrams reveal counts as solved.
 const PROBLEM_SHOWN_FOR: Duration = Duration::from_secs(15);
 
@@ -62,8 +64,8 @@ pub(super) struct Session {
     logged: Vec<Received>,
     /// Formats of unreadable datagrams that were logged.
     logged_formats: Vec<Format>,
-    /// Logged reason why nothing is sent.
-    logged_silence: Option<&'static str>,
+    /// Whether the local node is part of the cluster.
+    is_present: bool,
     buffer: Vec<u8>,
 }
 
@@ -82,7 +84,7 @@ impl Session {
             local_since: now.instant,
             logged: Vec::new(),
             logged_formats: Vec::new(),
-            logged_silence: None,
+            is_present: true,
             buffer: vec![0; DATAGRAM_BYTES_MAX + 1],
             config,
             ctx,
@@ -94,15 +96,9 @@ impl Session {
     /// Handles a change of the local node.
     pub(super) fn handle_local(&mut self, now: Instant) {
         let local = self.ctx.local();
-        let silence = match &local.name {
-            _ if !local.present => Some("is not part of the cluster"),
-            None => Some("has no name"),
-            Some(_) => None,
-        };
-        if silence.is_some() && self.logged_silence != silence {
-            tracing::info!("the local node {}: gossip only receives", silence.unwrap_or_default());
+        if std::mem::replace(&mut self.is_present, local.present) && !local.present {
+            tracing::info!("the local node is not part of the cluster: gossip only receives");
         }
-        self.logged_silence = silence;
         if !self.protocol.is_announced() {
             // Until now, no own heartbeat could return.
             self.received_at = now;
@@ -154,6 +150,14 @@ impl Session {
         }
         self.health.handle_timeout(at);
         self.complete_at.take_if(|due| at >= *due);
+        // A watcher cannot distinguish a cluster without nodes from one that it does not reach.
+        if self.complete_at.is_none() && self.protocol.awaits_first_node() {
+            let help = "start a node, or check `unicast`, `port` and `secret`";
+            self.health.set(Problem::NoNode, Reason::new("no node has answered yet").with_help(help));
+        } else if self.health.has(Problem::NoNode) {
+            self.health.clear(Problem::NoNode);
+            self.complete_at = Some(at + FIRST_LIST_TIME);
+        }
         match self.health.reason() {
             Some(reason) => self.ctx.degraded(reason),
             None if self.complete_at.is_some() => {}

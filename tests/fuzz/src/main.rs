@@ -31,6 +31,7 @@ fn decoder() -> fn(&[u8]) {
     match env::var("FUZZ_TARGET").unwrap_or_default().as_str() {
         "authenticated_gossip" => strategy_gossip::fuzz::authenticated_gossip,
         "config" => config,
+        "dns_query" => cluster_host::fuzz_dns_query,
         "elf" => cluster_plugin::fuzz::elf,
         "epmd" => strategy_epmd::fuzz::epmd,
         "erlang_term" => strategy_epmd::fuzz::erlang_term,

@@ -215,6 +215,18 @@ impl Detectors {
         }
     }
 
+    /// Restarts a daemon as a watcher, which knows all nodes. No other daemon knows it.
+    pub fn make_watcher(&mut self, node: usize) {
+        let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
+        self.nodes[node].detector = Detector::watcher(options, self.origin + self.now);
+        for member in (0..self.nodes.len()).filter(|member| *member != node) {
+            self.remove(member, node);
+            self.introduce(node, member);
+        }
+        self.run_for(Duration::from_secs(3));
+        (self.findings, self.sent) = (Vec::new(), 0);
+    }
+
     /// Changes the description of a node.
     pub fn describe(&mut self, node: usize, value: &str, outlives_daemon: bool) {
         let described = Node::new(self.nodes[node].name.clone()).attribute("key", value);

@@ -7,7 +7,7 @@ use std::{
     fmt,
     future::Future,
     io,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
@@ -26,6 +26,7 @@ use tokio_rustls::TlsAcceptor;
 
 pub use crate::certificates::{Authority, Pem};
 
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Time after which an open connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
@@ -84,7 +85,15 @@ impl Reply {
 impl Server {
     /// Starts a server without TLS. `handler` returns the response to each request.
     pub fn http(handler: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static) -> Self {
-        Self::start(None, Arc::new(handler))
+        Self::start(ANY_PORT, None, Arc::new(handler))
+    }
+
+    /// Starts a server without TLS at an address.
+    pub fn at(
+        address: SocketAddr,
+        handler: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        Self::start(address, None, Arc::new(handler))
     }
 
     /// Starts a server with TLS. [`Authority::server`] creates the `acceptor`.
@@ -92,7 +101,7 @@ impl Server {
         acceptor: TlsAcceptor,
         handler: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static,
     ) -> Self {
-        Self::start(Some(acceptor), Arc::new(handler))
+        Self::start(ANY_PORT, Some(acceptor), Arc::new(handler))
     }
 
     /// Starts a server that calls `handler` for each connection, in a new thread.
@@ -126,8 +135,8 @@ impl Server {
         lock(&self.requests).clone()
     }
 
-    fn start(acceptor: Option<TlsAcceptor>, handler: Handler) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port on loopback");
+    fn start(address: SocketAddr, acceptor: Option<TlsAcceptor>, handler: Handler) -> Self {
+        let listener = TcpListener::bind(address).expect("a free port");
         listener.set_nonblocking(true).expect("a listener can be polled");
         let address = listener.local_addr().expect("a listener has an address");
         let (stop, stopped) = oneshot::channel();

@@ -100,6 +100,16 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate or unknown_session.",
         counters.datagrams().map(|(result, count)| ([("result", result)], count)),
     );
+    metrics.counter(
+        "cluster_dns_queries_total",
+        "Queries to the DNS interface: noerror, nxdomain, servfail, refused, malformed or dropped.",
+        counters.queries().map(|(result, count)| ([("result", result)], count)),
+    );
+    metrics.gauge(
+        "cluster_dns_unresolved_hosts",
+        "Host names of members that the DNS interface cannot resolve.",
+        [([], float(counters.unresolved_hosts.load(Relaxed)))],
+    );
     let refused = counters.is_refused.load(Relaxed);
     metrics.gauge(
         "cluster_reload_rejected",

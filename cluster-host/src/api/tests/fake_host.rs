@@ -109,6 +109,7 @@ pub(crate) fn topology() -> Topology {
         connector: "none".to_owned(),
         connector_isolation: None,
         status: TopologyStatus {
+            includes_self: false,
             health: Health::Degraded,
             reason: Some("no route to host".into()),
             since: at(5_000),

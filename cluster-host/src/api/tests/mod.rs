@@ -218,7 +218,7 @@ async fn invalid_requests_are_rejected_with_a_reason() {
         /v1/events?since=yesterday: 400: "yesterday" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
         /v1/events?since=: 400: "" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
         /v1/events?since=0192a5c7d1e8f402:-1: 400: "0192a5c7d1e8f402:-1" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
-        /v1/events?follow=perhaps: 400: Failed to deserialize query string: follow: provided string was not `true` or `false`
+        /v1/events?follow=perhaps: 400: follow "perhaps" is not valid; write true or false
         /v1/members/n3@h: 404: node n3@h is unknown
         /v1/members/n3: 400: node name "n3" is not of the form name@host
         /v1/members/%FF@h: 400: Invalid URL: Invalid UTF-8 in `name`
@@ -314,9 +314,9 @@ async fn prometheus_targets_are_the_selected_members() {
     "#]].assert_eq(&targets("").await);
     expect![[r#"
         [{"targets":["10.0.0.7:9100"],"labels":{"__meta_cluster_attribute_zone":"eu-1","__meta_cluster_node":"n1@10.0.0.7","__meta_cluster_self":"false","__meta_cluster_state":"down","__meta_cluster_topologies":",gossip,mesh,"}}]
-    "#]].assert_eq(&targets("state=any&port=9100&topology=mesh").await);
-    assert_eq!(targets("topology=mesh").await, "[]\n");
-    for wrong in ["port=99999", "state=well", "ports=1"] {
+    "#]].assert_eq(&targets("state=any&port=9100&attribute=zone=eu-1").await);
+    assert_eq!(targets("attribute=zone=eu-1").await, "[]\n");
+    for wrong in ["port=99999", "state=well", "ports=1", "topology=other"] {
         let refused = get(&server, &format!("/v1/prometheus/targets?{wrong}")).await.unwrap_err();
         assert_eq!(status(&refused), 400, "{wrong}");
     }

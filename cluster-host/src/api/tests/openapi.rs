@@ -88,6 +88,21 @@ fn query(name: &str, schema: &Value, description: &str) -> Value {
     json!({ "name": name, "in": "query", "schema": schema, "description": description })
 }
 
+/// Adds the filters for members to some parameters. `states` is a further sentence about the states.
+fn with_filters(mut parameters: Value, states: &str) -> Value {
+    let texts = json!({ "type": "array", "items": { "type": "string" } });
+    parameters.as_array_mut().unwrap().extend([
+        query(
+            "state",
+            &texts,
+            &format!("Return only members in one of these states: up, down, leaving, discovered.{states}"),
+        ),
+        query("topology", &texts, "Return only the local node and the members of this topology."),
+        query("attribute", &texts, "Return only members with this attribute: KEY=VALUE."),
+    ]);
+    parameters
+}
+
 fn paths(schemas: &mut Schemas) -> Value {
     let name = json!([{
         "name": "name", "in": "path", "required": true,
@@ -103,13 +118,7 @@ fn paths(schemas: &mut Schemas) -> Value {
     content["text/plain"] = json!({ "schema": { "type": "string", "description": text } });
     let format =
         query("format", &json!({ "enum": ["json", "text"] }), "Format. Overrides the header accept.");
-    let texts = json!({ "type": "array", "items": { "type": "string" } });
-    let parameters = json!([
-        format,
-        query("state", &texts, "Return only members in one of these states: up, down, leaving, discovered."),
-        query("topology", &texts, "Return only the local node and the members of this topology."),
-        query("attribute", &texts, "Return only members with this attribute: KEY=VALUE."),
-    ]);
+    let parameters = with_filters(json!([format]), "");
     paths["/v1/members"]["get"] = schemas.operation("members", "List the members.", &parameters, &content);
     let content = schemas.json::<UpdatedNode>();
     paths["/v1/node"]["patch"] =
@@ -155,19 +164,12 @@ fn paths(schemas: &mut Schemas) -> Value {
 }
 
 fn targets(schemas: &mut Schemas) -> Value {
-    let parameters = json!([
-        query(
-            "port",
-            &json!({ "type": "integer", "minimum": 0, "maximum": 65_535 }),
-            "Port of the targets. It replaces the port of each address."
-        ),
-        query("topology", &json!({ "type": "string" }), "Return only members of this topology."),
-        query(
-            "state",
-            &json!({ "enum": ["up", "discovered", "down", "leaving", "any"], "default": "up" }),
-            "Return only members in this state."
-        ),
-    ]);
+    let parameters = json!([query(
+        "port",
+        &json!({ "type": "integer", "minimum": 0, "maximum": 65_535 }),
+        "Port of the targets. It replaces the port of each address."
+    ),]);
+    let parameters = with_filters(parameters, " The default is up, and any selects all.");
     let content = schemas.json::<Vec<Target>>();
     let summary = "List the members as targets for http_sd_configs of Prometheus.";
     schemas.operation("targets", summary, &parameters, &content)
@@ -199,6 +201,7 @@ fn events(schemas: &mut Schemas) -> Value {
             "description": "Position. It overrides since.",
         },
     ]);
+    let parameters = with_filters(parameters, "");
     schemas.operation("events", "Stream the events of the cluster.", &parameters, &content)
 }
 

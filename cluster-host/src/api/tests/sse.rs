@@ -1,5 +1,7 @@
 //! Tests of the event stream.
 
+use cluster_client::MemberFilter;
+
 use super::*;
 
 #[tokio::test]
@@ -53,7 +55,7 @@ async fn stream_continues_after_the_cursor_or_begins_with_a_resync() {
         (Some(at(6)), vec!["resync 10"], Some("the events after revision 6 are no longer available")),
         (Some(format!("{:016x}:8", 5)), vec!["resync 10"], Some("epoch 0000000000000005 has ended")),
     ] {
-        let events = client(&server).past_events(since.as_deref()).await.unwrap();
+        let events = client(&server).past_events(since.as_deref(), &MemberFilter::default()).await.unwrap();
         assert_eq!(ids(&events), expected, "{since:?}");
         if let Some(resync) = events.iter().find(|event| event.kind == "resync") {
             let resync: Resync = serde_json::from_str(&resync.data).unwrap();
@@ -155,7 +157,7 @@ async fn past_events_end_with_the_newest_event() {
     let server = Server::start(FakeHost::new(7, [up("n1@h")]), Limits::default());
     let events = (8..1_008).map(|revision| event(revision, EventKind::NodeUp, Some(member("n1@h"))));
     server.log.publish(events, snapshot(1_007, [member("n1@h")]));
-    let ids = ids(&client(&server).past_events(Some("7")).await.unwrap());
+    let ids = ids(&client(&server).past_events(Some("7"), &MemberFilter::default()).await.unwrap());
     assert_eq!(ids.len(), 1_000);
     assert_eq!(ids.last().unwrap(), "node_up 1007");
 }

@@ -233,7 +233,7 @@ impl DaemonState {
     }
 
     async fn check_failure_detector(&self, config: &FailureDetectorConfig, cluster: &str) -> Vec<Check> {
-        let Some(local) = &self.members.local_node else { return Vec::new() };
+        let local = self.members.local_node.as_ref();
         let checks = failure_detector::check((config, cluster), local, &self.explanations).await;
         let isolated = self.members.isolated.then(|| {
             Check::warn(

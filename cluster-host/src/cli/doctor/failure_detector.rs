@@ -53,7 +53,7 @@ enum Direction {
 /// Tests the members that the failure detector watches. Members with the same cause share a check.
 pub(super) async fn check(
     (config, cluster): (&FailureDetectorConfig, &str),
-    local: &NodeName,
+    local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
 ) -> Vec<Check> {
     // The daemon may use a mapping of a NAT instead of the advertised address, which has to work too.
@@ -78,7 +78,7 @@ pub(super) async fn check(
             Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
             // The members share a machine, and another one has the first port.
             Some((Paths { other_node: Some(other), .. }, _))
-                if other == local || explanations.contains_key(other) =>
+                if Some(other) == local || explanations.contains_key(other) =>
             {
                 Some(Cause::NoListener)
             }

@@ -66,7 +66,7 @@ fn reports_all_errors_of_hooks_together() {
         retry = { first = 0 }
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
             host.toml:3: on_event[0]: the hook does nothing; set `command` or `post`
             host.toml:8: on_event[1].post: a hook has either `post` or `command`; write two hooks
             host.toml:10: on_event[2].name: another hook has the name "both"
@@ -82,7 +82,7 @@ fn reports_all_errors_of_hooks_together() {
             host.toml:18: on_event[2].env.CLUSTER_NODE: variables that start with CLUSTER_ describe the event and cannot be set
             host.toml:19: on_event[2].pass_env[0]: LD_* is never passed on
             host.toml:20: on_event[3].name: missing: this key is required (unique name, under which the position of the hook is saved)
-            host.toml:22: on_event[3].event: unknown key; did you mean `events`? possible: `bearer`, `ca_file`, `client_cert`, `client_key`, `command`, `env`, `events`, `give_up_after`, `headers`, `name`, `nodes`, `pass_env`, `post`, `retry`, `timeout`, `topologies`
+            host.toml:22: on_event[3].event: unknown key; did you mean `events`? possible: `bearer`, `ca_file`, `client_cert`, `client_key`, `command`, `debounce`, `env`, `events`, `give_up_after`, `headers`, `name`, `nodes`, `pass_env`, `post`, `retry`, `timeout`, `topologies`
             host.toml:24: on_event[4].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
             host.toml:25: on_event[4].post: "pager.example" is not a valid URL: it must begin with http:// or https://
             host.toml:26: on_event[4].events[0]: `node_gone` is not possible here; did you mean `node_down`? possible: `node_discovered`, `node_up`, `node_down`, `node_left`, `node_updated`, `connect_failed`, `topology_changed`

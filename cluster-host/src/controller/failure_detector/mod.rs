@@ -115,12 +115,22 @@ impl FailureDetector {
         {
             detector.set_local(local, now);
         } else {
-            let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
-            self.detector =
-                Some(Detector::new(Options { timeout, port, seed: fastrand::u64(..) }, local, now));
-            Vec::from_iter(self.hosts.names().cloned()).iter().for_each(|name| self.locate(name));
+            self.replace_detector(|options| Detector::new(options, local, now));
         }
         self.flush();
+    }
+
+    /// Starts to watch the members, because the daemon has no node.
+    pub(super) fn set_watcher(&mut self) {
+        if self.detector.is_none() {
+            self.replace_detector(|options| Detector::watcher(options, clock::now().instant));
+        }
+    }
+
+    fn replace_detector(&mut self, create: impl FnOnce(Options) -> Detector) {
+        let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
+        self.detector = Some(create(Options { timeout, port, seed: fastrand::u64(..) }));
+        Vec::from_iter(self.hosts.names().cloned()).iter().for_each(|name| self.locate(name));
     }
 
     /// Follows the events of the membership.

@@ -17,7 +17,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// Tests UDP and TCP between this machine and other daemons. Also returns the state of each TCP port.
 pub(crate) async fn test_paths(
     (config, cluster): (&FailureDetectorConfig, &str),
-    local: &NodeName,
+    local: Option<&NodeName>,
     peers: &BTreeMap<NodeName, SocketAddr>,
 ) -> Result<BTreeMap<NodeName, (Paths, Option<PortState>)>, Reason> {
     let secrets = config.secrets()?;
@@ -26,9 +26,9 @@ pub(crate) async fn test_paths(
     let port = sockets.address.port();
     let mut network = Network::new(sockets, cluster, port, None);
     network.sessions.set_secrets(&secrets);
-    let named = local.host().parse().ok().map(|ip| SocketAddr::new(ip, config.port.get()));
+    let named = local.and_then(|it| it.host().parse().ok()).map(|ip| SocketAddr::new(ip, config.port.get()));
     let own = config.advertise.or(named);
-    let mut test = PathTest::new(local.clone(), own, config.advertise.is_some(), peers.clone());
+    let mut test = PathTest::new(local.cloned(), own, config.advertise.is_some(), peers.clone());
     let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
     let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
     Ok(test.results().zip(ports).map(|((name, paths), port)| (name.clone(), (paths.clone(), port))).collect())

@@ -63,6 +63,7 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
     for (index, health) in all.into_iter().enumerate() {
         let name: TopologyName = format!("t{index}").parse().unwrap();
         let status = TopologyStatus {
+            includes_self: false,
             health,
             reason: None,
             since: at(0),

@@ -89,7 +89,7 @@ impl Hook {
             "on_event": [{ "name": "note", "command": command, "events": ["node_left"] }],
         }));
         let (config, log, status) = (config.unwrap(), log.clone(), Arc::new(HostStatus::default()));
-        let mut hooks = Hooks::new(Some(directory));
+        let mut hooks = Hooks::new(Some(directory), None);
         let (begin, begun) = mpsc::channel();
         let thread = thread::spawn({
             let status = Arc::clone(&status);

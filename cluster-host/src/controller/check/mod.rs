@@ -1,16 +1,17 @@
 //! Runs the check of the local application.
 
+mod http;
+mod sentinel;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error,
     io::{self, ErrorKind},
     time::Duration,
 };
 
+use anyhow::anyhow;
 use cluster_core::{Reason, ReasonCode};
 use cluster_sdk::{Environment, process::Command};
-use hyper::{Request, Uri, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
 use tokio::{
     net::TcpStream,
     sync::{mpsc, watch},
@@ -18,8 +19,11 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
+use self::{http::HttpCheck, sentinel::Sentinel};
 use crate::{config::CheckConfig, platform};
 
+/// Number of consecutive failures that count by default.
+const THRESHOLD_DEFAULT: u32 = 2;
 /// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a
 /// command may differ each time.
 const REASON_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,9 +32,6 @@ const REASON_INTERVAL: Duration = Duration::from_secs(10);
 const LAST_CHECK_DELAY: Duration = Duration::from_millis(200);
 /// Longest time for the last check, so that a long `timeout` does not delay the stop.
 const LAST_CHECK_MAX: Duration = Duration::from_secs(2);
-
-/// Part of a response that is read. Kubernetes has the same limit.
-const BODY_BYTES_MAX: usize = 10 * 1024;
 
 /// Whether the application passes its check, or why it does not.
 pub(super) type CheckResult = Result<(), Reason>;
@@ -90,7 +91,14 @@ impl Checker {
 /// Checks once more, because the daemon stops. Returns whether the application passes.
 pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
     sleep(LAST_CHECK_DELAY).await;
-    attempt(config, config.timeout.get().min(LAST_CHECK_MAX)).await.is_ok()
+    let mut http = HttpCheck::new(config);
+    let check = async {
+        match &mut http {
+            Some(http) => http.get(false).await.map(drop),
+            None => check_without_http(config).await,
+        }
+    };
+    matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
 }
 
 async fn repeat(
@@ -101,16 +109,23 @@ async fn repeat(
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let threshold = config.failure_threshold.get();
+    let threshold = config.failure_threshold.map_or(THRESHOLD_DEFAULT, Into::into);
+    let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
+    let mut sentinel =
+        HttpCheck::new(&config).map(|http| Sentinel::new(http, config.timeout.get(), is_refusal_final));
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
     let (mut current, mut sockets) = (*draining.borrow(), BTreeSet::new());
+    let mut is_extra = false;
     loop {
-        let now = tokio::select! {
-            Ok(()) = draining.changed() => Instant::now(),
-            now = ticks.tick() => now,
+        // An extra check follows the end of the open connection, at most once between two other checks.
+        is_extra = tokio::select! {
+            Ok(()) = draining.changed() => false,
+            _ = ticks.tick() => false,
+            Some(()) = async { sentinel.as_mut()?.closed().await }, if !is_extra => true,
         };
+        let now = Instant::now();
         let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
         // A draining application often restarts between two checks, which only its sockets show.
         let found = if current.is_some() { listening_sockets(&config).await } else { BTreeSet::new() };
@@ -121,9 +136,14 @@ async fn repeat(
         if !found.is_empty() || current.is_none() {
             sockets = found;
         }
-        let result = attempt(&config, config.timeout.get()).await;
-        failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+        let result = attempt(&config, sentinel.as_mut()).await;
         let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
+        failures = match &result {
+            Ok(()) => 0,
+            Err(_) if is_refused && is_refusal_final => threshold,
+            // A server that replaces its workers may fail for a moment.
+            Err(_) => failures.saturating_add((!is_extra).into()),
+        };
         let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
         if (has_ended || result.is_ok()) && is_running.replace(result.is_ok()) != Some(result.is_ok()) {
             let event = if has_ended {
@@ -143,65 +163,47 @@ async fn repeat(
             events.send(CheckEvent::Result(result.clone())).await.ok()?;
             reported = Some((result, now));
         }
+        match &mut sentinel {
+            Some(sentinel) if is_refused => sentinel.reset(),
+            Some(sentinel) => sentinel.verify().await,
+            None => {}
+        }
     }
 }
 
 /// Returns the identities of the sockets that listen at the port of the check on this machine.
 async fn listening_sockets(config: &CheckConfig) -> BTreeSet<u64> {
-    let of_url = |url: &String| Some(url.parse::<Uri>().ok()?.port_u16().unwrap_or(80));
     let of_address = |address: &String| address.rsplit_once(':')?.1.parse().ok();
-    match config.http.as_ref().and_then(of_url).or_else(|| config.tcp.as_ref().and_then(of_address)) {
+    match config
+        .url()
+        .and_then(|url| url.port_or_known_default())
+        .or_else(|| config.tcp.as_ref().and_then(of_address))
+    {
         Some(port) => spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default(),
         None => BTreeSet::new(),
     }
 }
 
-async fn attempt(config: &CheckConfig, limit: Duration) -> Result<(), Failure> {
-    match timeout(limit, check(config)).await {
-        Ok(result) => result.map_err(|error| Failure {
-            is_refused: error
-                .downcast_ref::<io::Error>()
-                .is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused),
-            cause: error.to_string(),
-        }),
-        Err(_elapsed) => {
-            Err(Failure { cause: format!("no answer within {}", config.timeout), is_refused: false })
-        }
-    }
+async fn attempt(config: &CheckConfig, sentinel: Option<&mut Sentinel>) -> Result<(), Failure> {
+    let result = match sentinel {
+        Some(sentinel) => sentinel.check().await,
+        None => timeout(config.timeout.get(), check_without_http(config)).await,
+    };
+    let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
+    result.map_err(|error| Failure {
+        is_refused: error
+            .downcast_ref::<io::Error>()
+            .is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused),
+        cause: error.to_string(),
+    })
 }
 
-async fn check(config: &CheckConfig) -> Result<(), Box<dyn Error + Send + Sync>> {
-    if let Some(url) = &config.http {
-        get(&url.parse()?).await?;
-    } else if let Some(address) = &config.tcp {
+async fn check_without_http(config: &CheckConfig) -> anyhow::Result<()> {
+    if let Some(address) = &config.tcp {
         TcpStream::connect(address).await?;
     } else if let Some(words) = &config.exec {
         let environment = Environment { env: &BTreeMap::new(), pass_env: &config.pass_env };
         Command::new(words, environment).timeout(config.timeout.get().saturating_mul(2)).run().await?;
     }
     Ok(())
-}
-
-/// Sends a request on a new connection. The client of the SDK would use proxies, and follow redirects to
-/// other machines.
-async fn get(url: &Uri) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(80));
-    let (mut sender, connection) = http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
-    let request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(header::HOST, url.authority().map_or("", |authority| authority.as_str()))
-        .header(header::USER_AGENT, "cluster-host")
-        .header(header::CONNECTION, "close")
-        .body(String::new())?;
-    let exchange = async move {
-        let response = sender.send_request(request).await?;
-        let status = response.status();
-        // Servers log an error if a client closes the connection before the end of a short body.
-        drop(axum::body::to_bytes(axum::body::Body::new(response.into_body()), BODY_BYTES_MAX).await);
-        Ok::<_, hyper::Error>(status)
-    };
-    let (status, _closed) = tokio::join!(exchange, connection);
-    match status? {
-        status if status.is_success() || status.is_redirection() => Ok(()),
-        status => Err(format!("HTTP status {status}").into()),
-    }
 }

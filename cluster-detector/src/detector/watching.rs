@@ -1,0 +1,121 @@
+//! Watchers. A *watcher* is a daemon without a node, such as that of a proxy. It is in no ring, and is never a witness.
+//!
+//! It pings the members in turn. Each ping also subscribes it to the alerts and the descriptions that this member
+//! sends to all. So it learns of a change together with the members. Its own pings find the rest: a lost message,
+//! and the death of a node that no other member observes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use cluster_datagram::Endpoint;
+
+use super::{Detector, HEARTBEAT_INTERVAL};
+use crate::{
+    message::{Body, NodeId},
+    peers::around,
+};
+
+/// Number of living members, and of other ones, that a watcher pings in one heartbeat interval.
+const ALIVE_PINGS_MAX: usize = 16;
+const SILENT_PINGS_MAX: usize = 8;
+/// Rounds after which a ping without an answer starts a probe. By default, they allow a round trip of 200 ms.
+const ANSWER_ROUNDS: u32 = 4;
+/// Number of turns that a subscription lasts, so that lost pings do not end it.
+const LEASE_TURNS: usize = 8;
+const LEASE_MAX: Duration = Duration::from_hours(1);
+/// Maximum number of subscriptions at one member. Further watchers depend on their pings.
+const WATCHERS_MAX: usize = 1_024;
+
+/// Watchers that have subscribed to the local node, each with the end of its subscription.
+#[derive(Debug, Default)]
+pub(super) struct Watchers(BTreeMap<Endpoint, Instant>);
+
+/// Pings of a watcher.
+#[derive(Debug)]
+pub(super) struct Sweep {
+    /// Last living member that was pinged, and the last other one.
+    alive_position: NodeId,
+    silent_position: NodeId,
+    /// Living members that have not answered the last pings, and the time at which their answers are late.
+    pub(super) awaited: BTreeSet<NodeId>,
+    pub(super) late_at: Option<Instant>,
+}
+
+impl Watchers {
+    pub(super) fn subscribe(&mut self, watcher: Endpoint, lease_seconds: u32, now: Instant) {
+        if self.0.len() < WATCHERS_MAX || self.contains(watcher) {
+            self.0.insert(watcher, now + LEASE_MAX.min(Duration::from_secs(lease_seconds.into())));
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, end| now < *end);
+    }
+
+    pub(super) fn contains(&self, watcher: Endpoint) -> bool {
+        self.0.contains_key(&watcher)
+    }
+
+    pub(super) fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+        self.0.keys().copied()
+    }
+}
+
+impl Sweep {
+    pub(super) fn new(position: NodeId) -> Self {
+        Self { alive_position: position, silent_position: position, awaited: BTreeSet::new(), late_at: None }
+    }
+}
+
+impl Detector {
+    /// Returns the ping of a watcher.
+    pub(super) fn watch_request(&self) -> Body {
+        let intervals = LEASE_TURNS * (1 + self.peers.alive().len() / ALIVE_PINGS_MAX);
+        let lease = HEARTBEAT_INTERVAL.saturating_mul(u32::try_from(intervals).unwrap_or(u32::MAX));
+        Body::Watch { lease_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX) }
+    }
+
+    /// Pings the next members.
+    pub(super) fn ping_in_turn(&mut self, now: Instant) {
+        let late_at = now + self.round_time() * ANSWER_ROUNDS;
+        let Some(sweep) = &mut self.sweep else { return };
+        let (peers, probes) = (&self.peers, &self.probes);
+        let last = peers.alive().get(&sweep.alive_position).copied();
+        let alive =
+            Vec::from_iter(around(peers.alive(), sweep.alive_position).chain(last).take(ALIVE_PINGS_MAX));
+        let is_silent = |id: &NodeId| {
+            !peers.alive().contains(id) && peers.get(*id).is_some_and(|it| it.liveness().is_some())
+        };
+        let (earlier, later): (Vec<_>, Vec<_>) =
+            peers.ids().filter(is_silent).partition(|id| *id <= sweep.silent_position);
+        let silent = Vec::from_iter(later.into_iter().chain(earlier).take(SILENT_PINGS_MAX));
+        sweep.alive_position = alive.last().copied().unwrap_or(sweep.alive_position);
+        sweep.silent_position = silent.last().copied().unwrap_or(sweep.silent_position);
+        // With a long time-out, the answers to earlier pings are still awaited.
+        if sweep.awaited.is_empty() {
+            sweep.awaited.extend(alive.iter().filter(|id| !probes.contains_key(id)));
+            sweep.late_at = Some(late_at);
+        }
+        let mut destinations = Vec::new();
+        for route in alive.iter().filter_map(|id| Some(&peers.get(*id)?.route)) {
+            destinations.extend(route.address().map(Endpoint::udp));
+            destinations.extend(route.address().filter(|_| route.lacks_udp()).map(Endpoint::tcp));
+        }
+        self.ping(destinations, None);
+        self.ping_once(&silent);
+    }
+
+    /// Probes the members whose answers are late.
+    pub(super) fn probe_late_members(&mut self, now: Instant) {
+        let Some(sweep) = &mut self.sweep else { return };
+        if sweep.late_at.take_if(|late_at| *late_at <= now).is_some() {
+            for id in std::mem::take(&mut sweep.awaited) {
+                if self.peers.alive().contains(&id) {
+                    self.start_probe(id);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Filters of an event stream. A client also receives the event with which a member leaves the filter, so that it can
+//! keep a copy of the selected members.
+
+use std::collections::BTreeSet;
+
+use cluster_client::MemberFilter;
+use cluster_core::{Cursor, Delivery, Event, EventKind, EventLog, NodeName, Snapshot, Start};
+
+pub(super) struct Selection {
+    filter: MemberFilter,
+    /// Members that are certainly not in the copy of the client.
+    excluded: BTreeSet<NodeName>,
+}
+
+impl Selection {
+    /// Creates the selection of a stream that continues at `since`. Returns `None` if the filter selects all members.
+    pub(super) fn new(filter: MemberFilter, log: &EventLog, since: Option<Cursor>) -> Option<Self> {
+        if filter == MemberFilter::default() {
+            return None;
+        }
+        let mut selection = Self { filter, excluded: BTreeSet::new() };
+        if let Some(since) = since {
+            // A member that has changed since the cursor may have matched before.
+            selection.restrict(&mut log.latest().1);
+            let mut missed = log.subscribe(Start::After(since));
+            while let Some(Delivery::Events(batch)) = missed.try_next() {
+                for node in batch.iter().filter_map(|(_, event)| event.node.as_ref()) {
+                    selection.excluded.remove(node);
+                }
+            }
+        }
+        Some(selection)
+    }
+
+    /// Removes the other members from the snapshot of a resync.
+    pub(super) fn restrict(&mut self, snapshot: &mut Snapshot) {
+        let others = snapshot.members.values().filter(|member| !self.filter.matches(member));
+        self.excluded = others.map(|member| member.name.clone()).collect();
+        for name in &self.excluded {
+            snapshot.members.remove(name);
+        }
+    }
+
+    /// Returns whether the client receives the next event.
+    pub(super) fn admits(&mut self, event: &Event) -> bool {
+        match (&event.node, &event.member) {
+            (Some(node), Some(member)) if self.filter.matches(member) => {
+                self.excluded.remove(node);
+                true
+            }
+            (Some(node), Some(_)) => {
+                self.excluded.insert(node.clone()) && event.kind != EventKind::NodeDiscovered
+            }
+            (Some(node), None) => !self.excluded.remove(node),
+            (None, _) => {
+                let topologies = &self.filter.topologies;
+                topologies.is_empty() || event.topology.as_ref().is_some_and(|name| topologies.contains(name))
+            }
+        }
+    }
+}

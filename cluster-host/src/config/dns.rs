@@ -1,0 +1,58 @@
+//! `[dns]`: the DNS interface.
+
+use std::net::SocketAddr;
+
+use cluster_sdk::config::ConfigError;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// RFC 1035, section 2.3.4, allows 253 characters. The rest is for the names in the domain.
+const DOMAIN_CHARS_MAX: usize = 128;
+const LABEL_CHARS_MAX: usize = 63;
+
+/// `[dns]`: a DNS server that returns the members that are up, for proxies and other clients.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DnsConfig {
+    /// Address for UDP and TCP, such as "127.0.0.1:8600". Clients are not authenticated.
+    pub listen: SocketAddr,
+    /// Domain of all names, as in `web.service.cluster.internal`. With "consul", proxies keep the names that they use with Consul.
+    #[serde(default = "domain_default")]
+    pub domain: String,
+}
+
+impl DnsConfig {
+    pub(super) fn errors(&self) -> Vec<ConfigError> {
+        let is_label = |label: &str| {
+            (1..=LABEL_CHARS_MAX).contains(&label.len())
+                && !label.starts_with('-')
+                && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        };
+        let domain = self.domain.strip_suffix('.').unwrap_or(&self.domain);
+        let mut errors = Vec::new();
+        if !cfg!(feature = "dns") {
+            errors.push(ConfigError::new(
+                "",
+                "this program has no DNS interface; build it with the feature `dns`",
+            ));
+        }
+        if self.listen.port() == 0 {
+            errors
+                .push(ConfigError::new("listen", "has the port 0; write an address such as 127.0.0.1:8600"));
+        }
+        if domain.len() > DOMAIN_CHARS_MAX || !domain.split('.').all(is_label) {
+            let message = format!(
+                "is not a valid domain; write at most {DOMAIN_CHARS_MAX} letters, digits, hyphens and dots, such as \
+                 cluster.internal"
+            );
+            errors.push(ConfigError::new("domain", message));
+        }
+        errors
+    }
+}
+
+/// ICANN reserves `internal` for private use.
+fn domain_default() -> String {
+    "cluster.internal".to_owned()
+}

@@ -1,0 +1,160 @@
+//! The request of the check `http`. The client of the SDK would use proxies, and hides its connections.
+
+use std::collections::BTreeMap;
+
+use anyhow::{anyhow, bail};
+use cluster_sdk::Secret;
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, Fuse, FusedFuture as _},
+};
+use hyper::{
+    HeaderMap, Request, StatusCode,
+    client::conn::http1::{self, SendRequest},
+    header::{self, HeaderName, HeaderValue},
+};
+use hyper_util::rt::TokioIo;
+use tokio::{net::TcpStream, task::spawn_blocking};
+use tracing::warn;
+use url::{Position, Url};
+
+use crate::{
+    config::CheckConfig,
+    net::{Socket, TlsClient},
+};
+
+/// Part of a response that is read, and number of redirects that are followed. Kubernetes has the same limits.
+const BODY_BYTES_MAX: usize = 10 * 1024;
+const REDIRECTS_MAX: usize = 10;
+
+pub(super) struct HttpCheck {
+    url: Url,
+    headers: BTreeMap<String, Secret>,
+    /// Present for `https`.
+    tls: Option<TlsClient>,
+    /// Whether the last check has ended with a redirect to another server.
+    is_redirected: bool,
+}
+
+/// Idle connection. It is closed when this is dropped.
+pub(super) struct Connection {
+    _sender: SendRequest<String>,
+    driver: Fuse<BoxFuture<'static, ()>>,
+}
+
+struct Response {
+    status: StatusCode,
+    location: Option<HeaderValue>,
+    connection: Option<Connection>,
+}
+
+impl HttpCheck {
+    /// Returns `None` for another kind of check.
+    pub(super) fn new(config: &CheckConfig) -> Option<Self> {
+        let url = config.url()?;
+        let tls =
+            (url.scheme() == "https").then(|| TlsClient::new(config.ca_file.clone(), config.tls_skip_verify));
+        Some(Self { url, headers: config.headers.clone(), tls, is_redirected: false })
+    }
+
+    /// Sends the request on a new connection. If it `keeps` the connection, and the server does too, returns it.
+    pub(super) async fn get(&mut self, keeps: bool) -> anyhow::Result<Option<Connection>> {
+        let headers = self.headers(keeps).await?;
+        // The server builds its redirects from the header `host`.
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        let mut url =
+            Url::parse(&format!("{}://{host}{}", self.url.scheme(), &self.url[Position::BeforePath..]))
+                .map_err(|error| anyhow!("the header host is not valid: {error}"))?;
+        let origins = [url.origin(), self.url.origin()];
+        for _ in 0..=REDIRECTS_MAX {
+            let Response { status, location, connection } = self.send(&url, headers.clone()).await?;
+            if !status.is_success() && !status.is_redirection() {
+                bail!("HTTP status {status}");
+            }
+            let location = location.filter(|_| status.is_redirection());
+            let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
+            match target.map_err(|error| anyhow!("HTTP status {status} with an invalid location: {error}"))? {
+                Some(target) if origins.contains(&target.origin()) => url = target,
+                other => {
+                    self.note_redirect(other.as_ref());
+                    return Ok(connection);
+                }
+            }
+        }
+        bail!("more than {REDIRECTS_MAX} redirects")
+    }
+
+    async fn headers(&self, keeps: bool) -> anyhow::Result<HeaderMap> {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, self.url[Position::BeforeHost..Position::AfterPort].parse()?);
+        headers.insert(header::USER_AGENT, HeaderValue::from_static("cluster-host"));
+        if !keeps {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        for (name, secret) in self.headers.clone() {
+            let value = spawn_blocking(move || secret.reveal()).await?;
+            let value = value.map_err(|error| anyhow!("header {name}: {error}"))?;
+            let value = value.parse().map_err(|_invalid| anyhow!("header {name} has a control character"))?;
+            headers.insert(name.parse::<HeaderName>()?, value);
+        }
+        Ok(headers)
+    }
+
+    /// Requests a URL from the address of the configuration.
+    async fn send(&mut self, url: &Url, headers: HeaderMap) -> anyhow::Result<Response> {
+        let port = self.url.port_or_known_default().unwrap_or_default();
+        let stream =
+            TcpStream::connect(format!("{}:{port}", self.url.host_str().unwrap_or_default())).await?;
+        stream.set_nodelay(true)?;
+        let socket = match &mut self.tls {
+            Some(tls) => tls.connect(url.host_str().unwrap_or_default(), stream).await?,
+            None => Socket::Tcp(stream),
+        };
+        let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await?;
+        let mut driver = driver.map(drop).boxed().fuse();
+        let mut request =
+            Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
+        let is_closing = headers.contains_key(header::CONNECTION);
+        *request.headers_mut() = headers;
+        let exchange = async {
+            let (head, body) = sender.send_request(request).await?.into_parts();
+            // Servers log an error if a client closes the connection before the end of a short body.
+            let is_read = axum::body::to_bytes(axum::body::Body::new(body), BODY_BYTES_MAX).await.is_ok();
+            Ok::<_, hyper::Error>((head, is_read && !is_closing && sender.ready().await.is_ok()))
+        };
+        let drive = async {
+            (&mut driver).await;
+            std::future::pending().await
+        };
+        let (head, is_open) = tokio::select! {
+            result = exchange => result?,
+            never = drive => never,
+        };
+        let connection = is_open.then(|| Connection { _sender: sender, driver });
+        Ok(Response {
+            status: head.status,
+            location: head.headers.get(header::LOCATION).cloned(),
+            connection,
+        })
+    }
+
+    fn note_redirect(&mut self, target: Option<&Url>) {
+        if let (false, Some(target)) = (std::mem::replace(&mut self.is_redirected, target.is_some()), target)
+        {
+            warn!(
+                to = target.origin().ascii_serialization(),
+                help = "set `http` of [node.check] to a URL that answers itself",
+                "check passes without following a redirect to another scheme, host or port"
+            );
+        }
+    }
+}
+
+impl Connection {
+    /// Waits until the server has closed the connection. It is cancel safe.
+    pub(super) async fn closed(&mut self) {
+        if !self.driver.is_terminated() {
+            (&mut self.driver).await;
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Entry point of `make fuzz`.
+
+use std::{
+    sync::{Arc, LazyLock},
+    time::SystemTime,
+};
+
+use cluster_core::{Member, Snapshot};
+use cluster_datagram::Transport;
+use hickory_proto::op::Message;
+use serde_json::json;
+
+use super::{directory::Directory, hosts::Hosts, responder::Responder, server::QUERY_BYTES_MAX};
+
+/// Members of the service `web`. Their records do not fit in 512 bytes.
+static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
+    let member = |number| {
+        let member = json!({
+            "name": format!("web-{number}@h"), "self": false, "state": "up", "incarnation": null,
+            "addresses": [format!("10.0.0.{number}:80"), format!("[fd00::{number}]:80")],
+            "attributes": { "service": "web" }, "topologies": [], "since": "2026-01-01T00:00:00Z", "reason": null,
+        });
+        serde_json::from_str::<Member>(&member.to_string()).unwrap()
+    };
+    let members = (1..=32).map(member).map(|member| (member.name.clone(), Arc::new(member)));
+    Snapshot { members: members.collect(), ..Snapshot::default() }
+});
+
+/// Answers a query in the domain `consul`. The response must be valid, and fit the size that the client accepts.
+pub fn query(input: &[u8]) {
+    let query = &input[..input.len().min(QUERY_BYTES_MAX)];
+    let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: SystemTime::UNIX_EPOCH };
+    let (_, response) = Responder::new("consul").unwrap().respond(query, Transport::Udp, directory);
+    if let Some(response) = response {
+        assert!(response.len() <= Message::from_vec(query).map_or(512, |query| query.max_payload()).into());
+        Message::from_vec(&response).unwrap();
+    }
+}

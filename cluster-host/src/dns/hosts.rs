@@ -1,0 +1,121 @@
+//! Addresses of the members. Host names are resolved in advance, because a proxy sends all its queries to this
+//! server, and a query must not wait for another server.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use cluster_core::{EventLog, Member, Start};
+use tokio::{net::lookup_host, task::JoinSet, time::interval};
+use tracing::{info, warn};
+
+use crate::status::Counters;
+
+/// Time between two lookups of a host name.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent lookups. Each occupies a thread.
+const LOOKUPS_MAX: usize = 8;
+
+/// IP addresses by host name, those of IPv4 first. A name that has never resolved has none.
+#[derive(Debug, Default)]
+pub(super) struct Hosts(Mutex<BTreeMap<String, Vec<IpAddr>>>);
+
+impl Hosts {
+    /// Returns the addresses of a member in the order of preference. An address without a port has the port 0.
+    pub(super) fn addresses(&self, member: &Member) -> Vec<SocketAddr> {
+        let mut addresses = Vec::new();
+        for (host, port) in hosts_and_ports(member) {
+            match host.parse::<IpAddr>() {
+                Ok(ip) => addresses.push(SocketAddr::new(ip.to_canonical(), port)),
+                Err(_name) => addresses
+                    .extend(self.lock().get(host).into_iter().flatten().map(|ip| SocketAddr::new(*ip, port))),
+            }
+        }
+        addresses
+    }
+
+    /// Resolves the host names of the members until the log ends. After a failure, the last addresses stay.
+    pub(super) async fn follow(&self, log: &EventLog, counters: &Counters) {
+        let (mut events, mut refresh) = (log.subscribe(Start::Now), interval(REFRESH_INTERVAL));
+        let (mut names, mut running, mut waiting) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut lookups = JoinSet::new();
+        loop {
+            tokio::select! {
+                delivery = events.next() => {
+                    let Some(_changes) = delivery else { return };
+                    let previous = std::mem::replace(&mut names, host_names(log));
+                    waiting.retain(|name| names.contains(name));
+                    waiting.extend(names.difference(&previous).cloned());
+                }
+                _ = refresh.tick(), if waiting.is_empty() => {
+                    names = host_names(log);
+                    waiting.extend(names.iter().cloned());
+                }
+                Some(Ok((name, addresses))) = lookups.join_next() => {
+                    running.remove(&name);
+                    self.set(name, addresses);
+                }
+            }
+            // New names are at the end.
+            while running.len() < LOOKUPS_MAX
+                && let Some(name) = waiting.pop()
+            {
+                if running.insert(name.clone()) {
+                    lookups.spawn(look_up(name));
+                }
+            }
+            let mut known = self.lock();
+            known.retain(|name, _| names.contains(name));
+            counters
+                .unresolved_hosts
+                .store(known.values().filter(|it| it.is_empty()).count() as u64, Relaxed);
+        }
+    }
+
+    pub(super) fn set(&self, host: String, addresses: Vec<IpAddr>) {
+        let was_resolved = self.lock().get(&host).map(|known| !known.is_empty());
+        match (was_resolved, addresses.is_empty()) {
+            (Some(_), true) => return,
+            (None, true) => {
+                let help = "add the name to DNS, or write an IP address in `addresses` of its [node]";
+                warn!(host, help, "host name of a member does not resolve; DNS answers lack this address");
+            }
+            (Some(false), false) => info!(host, "host name of a member resolves"),
+            (None | Some(true), false) => {}
+        }
+        self.lock().insert(host, addresses);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Vec<IpAddr>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn host_names(log: &EventLog) -> BTreeSet<String> {
+    let (_, snapshot) = log.snapshot();
+    let hosts = snapshot.members.values().flat_map(|member| hosts_and_ports(member)).map(|(host, _)| host);
+    hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned).collect()
+}
+
+async fn look_up(name: String) -> (String, Vec<IpAddr>) {
+    let found = lookup_host((name.as_str(), 0)).await.into_iter().flatten();
+    let addresses: BTreeSet<_> = found.map(|address| address.ip()).collect();
+    (name, addresses.into_iter().collect())
+}
+
+/// Returns the hosts and ports of the addresses of a member. Without addresses, it has the host in its name.
+fn hosts_and_ports(member: &Member) -> impl Iterator<Item = (&str, u16)> {
+    let of_name = member.addresses.is_empty().then(|| member.name.host());
+    member.addresses.iter().map(String::as_str).chain(of_name).map(|address| {
+        let has_port = |(host, _): &(&str, &str)| host.ends_with(']') || !host.contains(':');
+        let parts = address
+            .rsplit_once(':')
+            .filter(has_port)
+            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = parts.unwrap_or((address, 0));
+        (host.trim_matches(['[', ']']), port)
+    })
+}

@@ -1,0 +1,20 @@
+//! The DNS interface: an authoritative server for the members that are up. `docs/guides/proxies.md` lists the names.
+//!
+//! ```text
+//! server ─► Responder ─► Subject (the name) ─► Directory ─► snapshot of the event log
+//!                                                  └──────► Hosts (addresses of host names)
+//! ```
+//!
+//! **Invariant:** a client cannot delay the membership. The server has a thread of its own, and only reads snapshots.
+
+mod directory;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
+mod hosts;
+mod responder;
+mod server;
+mod subject;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::server::DnsServer;

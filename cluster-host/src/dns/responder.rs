@@ -1,0 +1,222 @@
+//! Turns the bytes of a query into the bytes of its response, without I/O.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::Once,
+};
+
+use cluster_datagram::Transport;
+use hickory_proto::{
+    ProtoError,
+    op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
+    rr::{
+        DNSClass, Name, RData, Record, RecordType,
+        rdata::{SOA, SRV},
+    },
+    serialize::binary::{BinDecodable as _, BinEncodable as _, BinEncoder},
+};
+use tracing::warn;
+
+use super::{
+    directory::{Directory, Found, Instance},
+    subject::{Subject, address_label},
+};
+use crate::status::counters::QueryResult;
+
+/// Largest response by UDP, if the client accepts it. `HAProxy` does not repeat a truncated query by TCP.
+const UDP_BYTES_MAX: u16 = 16_384;
+/// Size of the record OPT without options, and of the smallest other record.
+const OPT_BYTES: u16 = 11;
+const RECORD_BYTES_MIN: u16 = 16;
+
+#[derive(Debug)]
+pub(super) struct Responder {
+    domain: Name,
+    missing_port_warning: Once,
+}
+
+impl Responder {
+    pub(super) fn new(domain: &str) -> Result<Self, ProtoError> {
+        let mut domain = Name::from_ascii(domain)?.to_lowercase();
+        domain.set_fqdn(true);
+        Ok(Self { domain, missing_port_warning: Once::new() })
+    }
+
+    /// Returns the result of a query, and the response. Bytes without the header of a query have no response.
+    pub(super) fn respond(
+        &self,
+        bytes: &[u8],
+        transport: Transport,
+        directory: Directory<'_>,
+    ) -> (QueryResult, Option<Vec<u8>>) {
+        let header =
+            Header::from_bytes(bytes).ok().filter(|it| it.metadata.message_type == MessageType::Query);
+        let Some(Header { metadata, counts }) = header else { return (QueryResult::Malformed, None) };
+        let mut response = Message::response(metadata.id, metadata.op_code);
+        response.metadata = Metadata::response_from_request(&metadata);
+        let request = (counts.queries == 1).then(|| Message::from_vec(bytes).ok()).flatten();
+        let bytes_max = match (transport, &request) {
+            (Transport::Udp, Some(request)) => request.max_payload().min(UDP_BYTES_MAX),
+            _ => u16::MAX,
+        };
+        if let Some(request) = &request {
+            response.queries.clone_from(&request.queries);
+            response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(UDP_BYTES_MAX).clone());
+        }
+        response.metadata.response_code = match request
+            .as_ref()
+            .and_then(|it| Some((it.queries.first()?, it.version())))
+        {
+            _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
+            None => ResponseCode::FormErr,
+            // RFC 6891, section 6.1.3.
+            Some((_, 1..)) => ResponseCode::BADVERS,
+            // One more record than fits shows that the response is truncated.
+            Some((query, _)) => {
+                self.answer(query, directory, usize::from(bytes_max / RECORD_BYTES_MIN) + 1, &mut response)
+            }
+        };
+        let result = match response.metadata.response_code {
+            ResponseCode::NoError => QueryResult::NoError,
+            ResponseCode::NXDomain => QueryResult::NxDomain,
+            ResponseCode::ServFail => QueryResult::ServFail,
+            ResponseCode::FormErr => QueryResult::Malformed,
+            _ => QueryResult::Refused,
+        };
+        encode(response, bytes_max, transport)
+            .map_or((QueryResult::Dropped, None), |bytes| (result, Some(bytes)))
+    }
+
+    fn answer(
+        &self,
+        query: &Query,
+        directory: Directory<'_>,
+        records_max: usize,
+        response: &mut Message,
+    ) -> ResponseCode {
+        let is_transfer = matches!(query.query_type, RecordType::AXFR | RecordType::IXFR);
+        if is_transfer || query.query_class != DNSClass::IN || !self.domain.zone_of(&query.name) {
+            return ResponseCode::Refused;
+        }
+        let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
+        let name = Vec::from_iter(labels.map(String::from_utf8_lossy)).join(".").to_ascii_lowercase();
+        let found = match Subject::parse(&name) {
+            None => Some(Found::Nothing),
+            Some(Subject::Service(service)) => Some(directory.service(&service)),
+            Some(Subject::Node(label)) => Some(directory.node(&label)),
+            Some(Subject::Address(ip)) => {
+                response
+                    .answers
+                    .extend(is_of_type(ip, query.query_type).then(|| address_record(&query.name, ip)));
+                None
+            }
+            Some(Subject::Apex) if query.query_type == RecordType::SOA => {
+                response.answers.push(self.soa());
+                None
+            }
+            Some(Subject::Apex | Subject::Parent) => None,
+        };
+        let code = match found {
+            Some(Found::Unknown) => return ResponseCode::ServFail,
+            Some(Found::Nothing) => ResponseCode::NXDomain,
+            Some(Found::Up(instances)) => {
+                self.add_instances(query, &instances, records_max, response);
+                ResponseCode::NoError
+            }
+            None => ResponseCode::NoError,
+        };
+        response.metadata.authoritative = true;
+        // Without this record, resolvers choose how long they keep a negative answer (RFC 2308, section 5).
+        response.authorities.extend(response.answers.is_empty().then(|| self.soa()));
+        code
+    }
+
+    /// Adds one record for each instance, in a random order.
+    fn add_instances(
+        &self,
+        query: &Query,
+        instances: &[Instance<'_>],
+        records_max: usize,
+        response: &mut Message,
+    ) {
+        let is_srv = query.query_type == RecordType::SRV;
+        let address = |instance: &Instance<'_>| {
+            if is_srv {
+                return self.srv_address(instance);
+            }
+            let ip =
+                instance.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, query.query_type));
+            Some(SocketAddr::new(ip?, 0))
+        };
+        // A set of records has no duplicates (RFC 2181, section 5).
+        let mut addresses = Vec::from_iter(BTreeSet::from_iter(instances.iter().filter_map(address)));
+        fastrand::shuffle(&mut addresses);
+        for address in addresses.into_iter().take(records_max) {
+            if !is_srv {
+                response.answers.push(address_record(&query.name, address.ip()));
+            } else if let Ok(target) = self
+                .domain
+                .prepend_label("addr")
+                .and_then(|it| it.prepend_label(address_label(address.ip()).as_bytes()))
+            {
+                // `HAProxy` 2.6 uses an additional record for one server only, so instances on one machine repeat it.
+                response.additionals.push(address_record(&target, address.ip()));
+                // `HAProxy` sends nothing to a server with the weight 0.
+                let srv = SRV::new(1, 1, address.port(), target);
+                response.answers.push(Record::from_rdata(query.name.clone(), 0, RData::SRV(srv)));
+            }
+        }
+    }
+
+    /// Returns the first address with a port. Without one, the port is 0, as in Consul.
+    fn srv_address(&self, instance: &Instance<'_>) -> Option<SocketAddr> {
+        instance.addresses.iter().copied().find(|address| address.port() != 0).or_else(|| {
+            self.missing_port_warning.call_once(|| {
+                let help = "write HOST:PORT in `addresses` of each [node]";
+                warn!(node = %instance.name, help, "SRV records have the port 0, because members have no port");
+            });
+            instance.addresses.first().copied()
+        })
+    }
+
+    /// Returns the record SOA. Only its minimum has an effect, because there are no secondary servers.
+    fn soa(&self) -> Record {
+        let soa = SOA::new(self.domain.clone(), self.domain.clone(), 1, 3_600, 600, 86_400, 0);
+        Record::from_rdata(self.domain.clone(), 0, RData::SOA(soa))
+    }
+}
+
+/// Whether an address answers a query. ANY may receive a part of the records (RFC 8482, section 4.1).
+fn is_of_type(ip: IpAddr, kind: RecordType) -> bool {
+    matches!(
+        (ip, kind),
+        (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
+    )
+}
+
+fn address_record(name: &Name, ip: IpAddr) -> Record {
+    Record::from_rdata(name.clone(), 0, ip.into())
+}
+
+/// Encodes a response with as many answers as fit. The additional records are left out first, which is no truncation
+/// (RFC 2181, section 9). By TCP, the flag is never set, because the client could not get more.
+fn encode(mut response: Message, bytes_max: u16, transport: Transport) -> Result<Vec<u8>, ProtoError> {
+    let edns = response.edns.take();
+    let mut trial = Vec::new();
+    let mut encoder = BinEncoder::new(&mut trial);
+    encoder.set_max_size(bytes_max - if edns.is_some() { OPT_BYTES } else { 0 });
+    // The encoder of `hickory-proto` logs a warning for this code without EDNS.
+    let code = std::mem::replace(&mut response.metadata.response_code, ResponseCode::NoError);
+    response.emit(&mut encoder)?;
+    let Header { metadata, counts } = Header::from_bytes(&trial)?;
+    if metadata.truncation {
+        response.metadata.truncation =
+            transport == Transport::Udp && usize::from(counts.answers) < response.answers.len();
+        response.answers.truncate(counts.answers.into());
+        response.authorities.truncate(counts.authorities.into());
+        response.additionals.clear();
+    }
+    (response.edns, response.metadata.response_code) = (edns, code);
+    response.to_vec()
+}

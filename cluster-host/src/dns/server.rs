@@ -1,0 +1,170 @@
+//! Sockets of the DNS interface. `docs/internals/decisions.md` explains why they are not those of `hickory-server`.
+
+use std::{collections::VecDeque, io, net, sync::Arc, thread, time::Duration};
+
+use cluster_core::EventLog;
+use cluster_datagram::Transport;
+use socket2::{Domain, Socket, Type};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream, UdpSocket},
+    sync::oneshot,
+    task::{JoinHandle, yield_now},
+    time::{sleep, timeout},
+};
+use tracing::{error, info};
+
+use super::{directory::Directory, hosts::Hosts, responder::Responder};
+use crate::{
+    clock,
+    config::DnsConfig,
+    status::{Counters, counters::QueryResult},
+};
+
+/// Size of the largest query that is read. A name has at most 255 bytes.
+pub(super) const QUERY_BYTES_MAX: usize = 1_232;
+/// Maximum number of TCP connections. A further one replaces the oldest, so idle clients cannot keep others out.
+const CONNECTIONS_MAX: usize = 128;
+/// Time for the next query of a connection and its response (RFC 7766, section 6.2.3).
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// Wait after an error of a socket, such as too many open files.
+const ERROR_PAUSE: Duration = Duration::from_millis(100);
+/// Requested size of the receive buffer. nginx sends two queries for each member at the same time.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+const BACKLOG: i32 = 1_024;
+
+/// Open sockets of the DNS interface.
+#[derive(Debug)]
+pub(crate) struct DnsServer {
+    udp: net::UdpSocket,
+    tcp: net::TcpListener,
+    responder: Responder,
+}
+
+/// State that all queries share.
+struct Shared {
+    responder: Responder,
+    log: EventLog,
+    hosts: Hosts,
+    counters: Arc<Counters>,
+}
+
+impl DnsServer {
+    pub(crate) fn bind(config: &DnsConfig) -> io::Result<Self> {
+        let open = |kind| {
+            let socket = Socket::new(Domain::for_address(config.listen), kind, None)?;
+            // Closed connections of the previous start must not block the port.
+            socket.set_reuse_address(kind == Type::STREAM)?;
+            socket.set_nonblocking(true)?;
+            socket.bind(&config.listen.into()).map(|()| socket)
+        };
+        let (udp, tcp) = (open(Type::DGRAM)?, open(Type::STREAM)?);
+        // The kernel uses its own limit if that is lower, or refuses the request.
+        drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
+        tcp.listen(BACKLOG)?;
+        let responder = Responder::new(&config.domain).map_err(io::Error::other)?;
+        info!(address = %config.listen, domain = config.domain, "DNS interface started");
+        Ok(Self { udp: udp.into(), tcp: tcp.into(), responder })
+    }
+
+    /// Answers queries on a new thread, until `stopped` is ready.
+    pub(crate) async fn serve(
+        self,
+        log: EventLog,
+        counters: Arc<Counters>,
+        stopped: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<()> {
+        let (sender, ended) = oneshot::channel();
+        let Self { udp, tcp, responder } = self;
+        let shared = Arc::new(Shared { responder, log, hosts: Hosts::default(), counters });
+        let run = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let result = runtime.block_on(async {
+                let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+                // Each task has its own share of the thread, so a flood of one kind does not stop the others.
+                let (for_udp, for_tcp) = (Arc::clone(&shared), Arc::clone(&shared));
+                let tasks = [tokio::spawn(serve_udp(udp, for_udp)), tokio::spawn(serve_tcp(tcp, for_tcp))];
+                tokio::select! {
+                    () = stopped => {}
+                    () = shared.hosts.follow(&shared.log, &shared.counters) => {}
+                }
+                for task in tasks {
+                    task.abort();
+                    drop(task.await);
+                }
+                Ok(())
+            });
+            // A lookup of a host name may still hang.
+            runtime.shutdown_background();
+            result
+        };
+        let started = thread::Builder::new().name("dns".to_owned()).spawn(move || drop(sender.send(run())));
+        let result = match started {
+            Ok(_thread) => ended.await.unwrap_or_else(|ended| Err(io::Error::other(ended))),
+            Err(error) => Err(error),
+        };
+        result.inspect_err(|error| error!(err = %error, help = "restart the daemon", "DNS interface failed"))
+    }
+}
+
+impl Shared {
+    fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let (_, snapshot) = self.log.snapshot();
+        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now().wall };
+        let (result, response) = self.responder.respond(query, transport, directory);
+        self.counters.query(result);
+        response
+    }
+}
+
+async fn serve_udp(socket: UdpSocket, shared: Arc<Shared>) {
+    let mut buffer = [0; QUERY_BYTES_MAX];
+    loop {
+        let Ok((bytes, from)) = socket.recv_from(&mut buffer).await else {
+            sleep(ERROR_PAUSE).await;
+            continue;
+        };
+        if let Some(response) = shared.respond(buffer.get(..bytes).unwrap_or_default(), Transport::Udp)
+            && socket.send_to(&response, from).await.is_err()
+        {
+            shared.counters.query(QueryResult::Dropped);
+        }
+    }
+}
+
+async fn serve_tcp(listener: TcpListener, shared: Arc<Shared>) {
+    let mut connections = VecDeque::<JoinHandle<io::Result<()>>>::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(ERROR_PAUSE).await;
+            continue;
+        };
+        connections.retain(|task| !task.is_finished());
+        if connections.len() >= CONNECTIONS_MAX
+            && let Some(oldest) = connections.pop_front()
+        {
+            oldest.abort();
+            shared.counters.query(QueryResult::Dropped);
+        }
+        let shared = Arc::clone(&shared);
+        connections.push_back(tokio::spawn(async move {
+            let mut stream = stream;
+            stream.set_nodelay(true)?;
+            loop {
+                timeout(IDLE_MAX, exchange(&mut stream, &shared)).await??;
+            }
+        }));
+        // The connection can answer its query before further ones replace it.
+        yield_now().await;
+    }
+}
+
+/// Answers one query of a connection. Each message follows its length (RFC 1035, section 4.2.2).
+async fn exchange(stream: &mut TcpStream, shared: &Shared) -> io::Result<()> {
+    let mut buffer = [0; QUERY_BYTES_MAX];
+    let query = buffer.get_mut(..stream.read_u16().await?.into()).unwrap_or_default();
+    stream.read_exact(query).await?;
+    let response = shared.respond(query, Transport::Tcp).ok_or(io::ErrorKind::InvalidData)?;
+    let length = u16::try_from(response.len()).map_err(io::Error::other)?;
+    stream.write_all(&[&length.to_be_bytes(), &*response].concat()).await
+}

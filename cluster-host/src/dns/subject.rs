@@ -1,0 +1,50 @@
+//! Names in the domain. They are those of [Consul](https://developer.hashicorp.com/consul/docs/reference/dns).
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// The thing that a name stands for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// The domain itself.
+    Apex,
+    /// A name that only has other names below it. NXDOMAIN would deny those too (RFC 8020).
+    Parent,
+    /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`.
+    Service(String),
+    /// `NAME.node`.
+    Node(String),
+    /// `HEX.addr`, the target of an SRV record. It needs no member, so it resolves while the members are unknown.
+    Address(IpAddr),
+}
+
+impl Subject {
+    /// Reads the part of a name before the domain, in lower case. Returns `None` for any other form.
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        let of_rfc_2782 = name.strip_suffix("._tcp.service").or_else(|| name.strip_suffix("._tcp"));
+        if let Some(service) = of_rfc_2782 {
+            return Some(Self::Service(service.strip_prefix('_')?.to_owned()));
+        }
+        match (name, name.rsplit_once('.')) {
+            ("", _) => Some(Self::Apex),
+            ("service" | "_tcp.service" | "_tcp" | "node" | "addr", _) => Some(Self::Parent),
+            (_, Some((service, "service"))) => Some(Self::Service(service.to_owned())),
+            (_, Some((node, "node"))) => Some(Self::Node(node.to_owned())),
+            (_, Some((digits, "addr"))) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+                match digits.len() {
+                    8 => Some(Self::Address(Ipv4Addr::from(u32::from_str_radix(digits, 16).ok()?).into())),
+                    32 => Some(Self::Address(Ipv6Addr::from(u128::from_str_radix(digits, 16).ok()?).into())),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns the first label of the name of [`Subject::Address`].
+pub(super) fn address_label(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => format!("{:08x}", u32::from(ip)),
+        IpAddr::V6(ip) => format!("{:032x}", u128::from(ip)),
+    }
+}

@@ -1,0 +1,250 @@
+//! Queries and responses as bytes. The expected values are those of the RFCs and of `docs/guides/proxies.md`.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use cluster_core::{Health, Member, MemberState, ReasonCode, Rfc3339, Snapshot, TopologyStatus};
+use cluster_datagram::Transport;
+use hickory_proto::{
+    op::{Edns, Message, OpCode, Query, ResponseCode},
+    rr::{DNSClass, Name, RData, RecordType},
+};
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::{directory::Directory, hosts::Hosts, responder::Responder};
+use crate::status::counters::QueryResult;
+
+/// Time since the last change of each member.
+const AGE: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Zone {
+    snapshot: Snapshot,
+    hosts: Hosts,
+}
+
+impl Zone {
+    /// Adds a member that is up, and its topology.
+    fn add(&mut self, topology: &str, name: &str, addresses: &[&str]) -> &mut Member {
+        let since = Rfc3339::format(std::time::UNIX_EPOCH).to_string();
+        let member = json!({
+            "name": name, "self": false, "state": "up", "incarnation": null, "addresses": addresses, "attributes": {},
+            "topologies": [{ "name": topology, "connection": "none", "since": since, "reason": null, "removed_at": null }],
+            "since": since, "reason": null,
+        });
+        let member: Member = serde_json::from_str(&member.to_string()).unwrap();
+        self.topology(topology);
+        Arc::make_mut(self.snapshot.members.entry(member.name.clone()).or_insert(Arc::new(member)))
+    }
+
+    fn add_down(&mut self, topology: &str, name: &str, code: ReasonCode) {
+        let member = self.add(topology, name, &[]);
+        (member.state, member.reason) = (MemberState::Down, Some(code.because("")));
+    }
+
+    fn topology(&mut self, name: &str) -> &mut TopologyStatus {
+        let status = TopologyStatus {
+            health: Health::Running,
+            reason: None,
+            since: std::time::UNIX_EPOCH,
+            answered: true,
+            includes_self: false,
+            heartbeat_timeout_ms: None,
+            missing: Vec::new(),
+            unmanaged: Vec::new(),
+        };
+        Arc::make_mut(self.snapshot.topologies.entry(name.parse().unwrap()).or_insert(Arc::new(status)))
+    }
+
+    fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
+        let directory =
+            Directory { snapshot: &self.snapshot, hosts: &self.hosts, now: std::time::UNIX_EPOCH + AGE };
+        Responder::new("Consul.").unwrap().respond(query, transport, directory)
+    }
+
+    fn send(&self, query: &Message, transport: Transport) -> Message {
+        let bytes = self.respond(&query.to_vec().unwrap(), transport).1.unwrap();
+        assert!(transport == Transport::Tcp || bytes.len() <= query.max_payload().into());
+        let response = Message::from_vec(&bytes).unwrap();
+        assert_eq!((response.id, response.recursion_available), (query.id, false));
+        assert!(response.all_sections().all(|record| record.ttl == 0));
+        response
+    }
+
+    /// Returns the sorted answers, or the code of a response without any.
+    #[track_caller]
+    fn ask(&self, name: &str, kind: RecordType) -> String {
+        let response = self.send(&query(name, kind), Transport::Udp);
+        assert_eq!(response.queries[0].name.to_ascii(), format!("{name}."));
+        let mut answers: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
+        answers.sort();
+        let is_negative = answers.is_empty()
+            && matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
+        let has_soa =
+            response.authorities.iter().any(|it| matches!(&it.data, RData::SOA(soa) if soa.minimum == 0));
+        assert_eq!(has_soa, is_negative);
+        if answers.is_empty() { format!("{:?}", response.response_code) } else { answers.join(", ") }
+    }
+}
+
+fn query(name: &str, kind: RecordType) -> Message {
+    let mut query = Message::query();
+    query.add_query(Query::query(Name::from_ascii(format!("{name}.")).unwrap(), kind));
+    query
+}
+
+fn with_edns(mut query: Message, bytes: u16, version: u8) -> Message {
+    query.set_edns(Edns::new().set_max_payload(bytes).set_version(version).clone());
+    query
+}
+
+fn with_members(count: u16) -> Zone {
+    let mut zone = Zone::default();
+    for number in 0..count {
+        zone.add("web", &format!("web-{number}@h"), &[&format!("10.0.{}.{}:80", number / 256, number % 256)]);
+    }
+    zone
+}
+
+#[test]
+fn answers_the_names_of_consul() {
+    use RecordType::{A, AAAA, SOA, SRV, TXT};
+    let mut zone = Zone::default();
+    zone.add("web", "web-1@h", &["10.0.0.1:80", "[fd00::1]:80", "10.1.0.1:80"]);
+    zone.add("web", "web-2@h", &["10.0.0.1:81"]);
+    zone.add("web", "shop@10.0.0.3", &[]).attributes = [("service", "My.Shop")].into_iter().collect();
+    zone.add("web", "web-4@h", &["10.0.0.4:80"]).state = MemberState::Leaving;
+    zone.add("db", "db@h", &["fd00::5", "[fd00::5]:5432"]);
+    let web = "1 1 80 0a000001.addr.consul., 1 1 81 0a000001.addr.consul.";
+    for (name, kind, expected) in [
+        ("web.service.consul", A, "10.0.0.1"),
+        ("wEb.SERVICE.coNsul", AAAA, "fd00::1"),
+        ("web.service.consul", SRV, web),
+        ("_web._tcp.service.consul", SRV, web),
+        ("_web._tcp.consul", SRV, web),
+        ("web.service.consul", TXT, "NoError"),
+        ("my.shop.service.consul", A, "10.0.0.3"),
+        ("my.shop.service.consul", AAAA, "NoError"),
+        ("db.service.consul", SRV, "1 1 5432 fd000000000000000000000000000005.addr.consul."),
+        ("fd000000000000000000000000000005.addr.consul", AAAA, "fd00::5"),
+        ("0a000001.addr.consul", A, "10.0.0.1"),
+        ("0a000001.addr.consul", AAAA, "NoError"),
+        ("web-2.node.consul", A, "10.0.0.1"),
+        ("shop-10-0-0-3.node.consul", A, "10.0.0.3"),
+        ("web-4.node.consul", A, "NXDomain"),
+        ("other.service.consul", A, "NXDomain"),
+        ("0a0000.addr.consul", A, "NXDomain"),
+        ("web.consul", A, "NXDomain"),
+        ("_tcp.service.consul", SRV, "NoError"),
+        ("service.consul", A, "NoError"),
+        ("consul", SOA, "consul. consul. 1 3600 600 86400 0"),
+        ("example.org", A, "Refused"),
+        ("web.service.xconsul", A, "Refused"),
+        ("consul", RecordType::AXFR, "Refused"),
+    ] {
+        assert_eq!(zone.ask(name, kind), expected, "{name} {kind}");
+    }
+}
+
+#[test]
+fn the_local_node_belongs_only_to_topologies_that_announce_or_list_it() {
+    let mut zone = Zone::default();
+    let local = zone.add("web", "me@10.0.0.1", &[]);
+    (local.is_self, local.topologies) = (true, [].into());
+    zone.topology("web").includes_self = true;
+    zone.add("db", "db@10.0.0.2", &[]);
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "10.0.0.1");
+    assert_eq!(zone.ask("db.service.consul", RecordType::A), "10.0.0.2");
+}
+
+#[test]
+fn unknown_members_are_servfail_and_blank_no_other_service() {
+    let mut zone = Zone::default();
+    zone.add("web", "web@10.0.0.1", &[]);
+    zone.add_down("dead", "dead@10.0.0.2", ReasonCode::Unreachable);
+    zone.add_down("failing", "failing@10.0.0.3", ReasonCode::CheckFailed);
+    zone.add("new", "new@10.0.0.4", &[]).state = MemberState::Discovered;
+    zone.add("named", "named@unresolved.example", &[]);
+    zone.topology("broken").answered = false;
+    let ask = |zone: &Zone, services: &str| {
+        let ask = |service| zone.ask(&format!("{service}.service.consul"), RecordType::A);
+        Vec::from_iter(services.split(' ').map(ask)).join(" ")
+    };
+    assert_eq!(ask(&zone, "web dead failing"), "10.0.0.1 NXDomain NXDomain");
+    assert_eq!(ask(&zone, "broken new named other"), "ServFail ServFail ServFail ServFail");
+    zone.hosts.set("unresolved.example".to_owned(), vec![[10, 0, 0, 5].into()]);
+    zone.topology("broken").answered = true;
+    assert_eq!(ask(&zone, "broken named other"), "NXDomain 10.0.0.5 NXDomain");
+
+    // The network has just returned, and only some members have answered.
+    for name in Vec::from_iter(zone.snapshot.members.keys().cloned()) {
+        Arc::make_mut(&mut zone.snapshot.members[&name]).since += AGE;
+    }
+    assert_eq!(ask(&zone, "web dead failing"), "10.0.0.1 ServFail NXDomain");
+    zone.snapshot.is_isolated = true;
+    assert_eq!(ask(&zone, "failing other"), "ServFail ServFail");
+}
+
+#[test]
+fn large_responses_lose_additional_records_first_and_then_are_truncated() {
+    let zone = with_members(60);
+    let shape = |zone: &Zone, query: Message, transport| {
+        let response = zone.send(&query, transport);
+        assert_eq!(response.edns.is_some(), query.edns.is_some());
+        (response.answers.len(), response.additionals.len(), response.truncation)
+    };
+    let [a, srv] = [RecordType::A, RecordType::SRV].map(|kind| query("web.service.consul", kind));
+    // The header and the question have 36 bytes, and each address has 16.
+    for query in [a.clone(), with_edns(a.clone(), 512, 0)] {
+        assert!(matches!(shape(&zone, query, Transport::Udp), (28..=29, 0, true)));
+    }
+    assert_eq!(shape(&zone, with_edns(a.clone(), 1_232, 0), Transport::Udp), (60, 0, false));
+    assert_eq!(shape(&zone, a.clone(), Transport::Tcp), (60, 0, false));
+    assert_eq!(shape(&zone, with_edns(srv.clone(), 2_500, 0), Transport::Udp), (60, 0, false));
+    assert_eq!(shape(&zone, with_edns(srv.clone(), 8_192, 0), Transport::Udp), (60, 60, false));
+    assert_eq!(shape(&zone, srv.clone(), Transport::Tcp), (60, 60, false));
+    let large = with_members(5_000);
+    for query in [a, srv] {
+        assert!(matches!(shape(&large, query, Transport::Tcp), (1_000..5_000, 0, false)));
+    }
+}
+
+#[test]
+fn each_member_can_be_the_first_answer() {
+    let zone = with_members(3);
+    let first = |_| {
+        zone.send(&query("web.service.consul", RecordType::A), Transport::Udp).answers[0].data.to_string()
+    };
+    assert_eq!((0..200).map(first).collect::<BTreeSet<_>>().len(), 3);
+}
+
+#[test]
+fn other_requests_receive_the_error_of_their_kind() {
+    let (zone, valid) = (with_members(1), query("web.service.consul", RecordType::A));
+    let code = |query: &Message| u16::from(zone.send(query, Transport::Udp).response_code);
+    let changed = |change: fn(&mut Message)| {
+        let mut query = valid.clone();
+        change(&mut query);
+        query
+    };
+    assert_eq!(code(&changed(|it| it.queries.clear())), 1);
+    assert_eq!(code(&changed(|it| it.metadata.op_code = OpCode::Update)), 4);
+    assert_eq!(code(&changed(|it| it.queries[0].query_class = DNSClass::CH)), 5);
+    assert_eq!(code(&with_edns(valid.clone(), 512, 1)), 16);
+    let bytes = valid.to_vec().unwrap();
+    assert_eq!(zone.respond(&bytes[..20], Transport::Udp).0, QueryResult::Malformed);
+    assert_eq!(zone.respond(&bytes[..5], Transport::Udp), (QueryResult::Malformed, None));
+    // An answer to a response could start a loop between two servers.
+    assert_eq!(zone.respond(&valid.into_response().to_vec().unwrap(), Transport::Udp).1, None);
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_query_has_a_valid_response_or_none(position in 0..47_usize, byte: u8) {
+        let mut bytes = with_edns(query("web.service.consul", RecordType::SRV), 600, 0).to_vec().unwrap();
+        bytes[position] = byte;
+        if let (_, Some(response)) = with_members(20).respond(&bytes, Transport::Udp) {
+            prop_assert!(Message::from_vec(&response).is_ok());
+        }
+    }
+}
