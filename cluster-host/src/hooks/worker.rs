@@ -76,6 +76,14 @@ pub(super) struct HookSpec {
     give_up_after: Option<Duration>,
 }
 
+/// Cause of a run of the hook.
+enum Trigger {
+    /// An event matches the filters.
+    Event(CloudEvent),
+    /// The hook has this `debounce`, and has not run with its settings yet.
+    Start(Duration),
+}
+
 /// Outcome of delivering one event.
 #[derive(Debug, PartialEq, Eq)]
 enum DeliveryOutcome {
@@ -153,10 +161,9 @@ impl Worker {
     /// Waits for the next document to deliver. Returns `None` at the end.
     async fn next_document(&mut self) -> Option<CloudEvent> {
         loop {
-            let event = self.next_event().await?;
-            let Some(debounce) = self.spec.debounce else {
-                let Some(event) = event else { continue };
-                return Some(event);
+            let debounce = match (self.next_trigger().await?, self.spec.debounce) {
+                (Trigger::Event(event), None) => return Some(event),
+                (Trigger::Event(_), Some(debounce)) | (Trigger::Start(debounce), _) => debounce,
             };
             let (control, spec) = (self.control.clone(), Arc::clone(&self.spec));
             tokio::select! {
@@ -205,16 +212,14 @@ impl Worker {
         }
     }
 
-    /// Waits for the next event that matches the filters. Returns `None` at the end, and no event if the first run of
-    /// a hook with `debounce` is due.
-    #[expect(clippy::option_option, reason = "the outer value ends the task with `?`")]
-    async fn next_event(&mut self) -> Option<Option<CloudEvent>> {
+    /// Waits for the next cause to run. Returns `None` at the end.
+    async fn next_trigger(&mut self) -> Option<Trigger> {
         loop {
             if matches!(self.stop_request(), Some(StopRequest::Abort(_))) {
                 return None;
             }
-            if self.started.is_some() && self.spec.debounce.is_some() {
-                return Some(None);
+            if let (Some(_), Some(debounce)) = (self.started, self.spec.debounce) {
+                return Some(Trigger::Start(debounce));
             }
             let save_due = self.checkpoint.save_due(self.position);
             if save_due.is_some_and(|due| due <= clock::now().instant) {
@@ -227,7 +232,7 @@ impl Worker {
                 () = changed(&self.control, &self.spec, StopRequest::is_abort) => self.reload(),
                 delivery = self.subscription.next() => {
                     if let Some(event) = self.take_first(delivery?) {
-                        return Some(Some(event));
+                        return Some(Trigger::Event(event));
                     }
                 }
                 () = until(save_due) => {}

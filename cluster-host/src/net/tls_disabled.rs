@@ -41,11 +41,7 @@ impl TlsClient {
         clippy::needless_pass_by_ref_mut,
         reason = "the signature is that with the feature `tls`"
     )]
-    pub(crate) async fn connect(
-        &mut self,
-        _host: &str,
-        _stream: tokio::net::TcpStream,
-    ) -> anyhow::Result<super::socket::Socket> {
+    pub(crate) async fn connect(&mut self, _host: &str, _stream: TcpStream) -> anyhow::Result<Socket> {
         anyhow::bail!("this program has no TLS")
     }
 }
