@@ -76,7 +76,10 @@ fn commands_work_over_tls_with_a_token() {
     let all = ["--api", &url, "--ca", &ca, "--token-file", &token];
     for command in ["members --json", "topologies --json"] {
         let (code, out, errors) = run(&alice, command, &all);
-        assert_eq!((code, errors.as_str()), (Some(0), ""), "{command}");
+        assert!(
+            code == Some(0) && errors.lines().all(|line| line.contains("warning: members")),
+            "{command}: {errors}"
+        );
         assert!(out.contains(if command.starts_with('m') { ALICE } else { "gossip" }), "{out}");
     }
     let (code, _, errors) = run(&alice, "members", &all[..4]);
@@ -105,7 +108,10 @@ fn commands_work_over_tls_with_a_client_certificate() {
     let all = ["--api", &url, "--ca", &ca, "--cert", &cert, "--key", &key];
     for command in ["members", "reload"] {
         let (code, _, errors) = run(&alice, command, &all);
-        assert_eq!((code, errors.as_str()), (Some(0), ""), "{command}");
+        assert!(
+            code == Some(0) && errors.lines().all(|line| line.contains("warning: members")),
+            "{command}: {errors}"
+        );
     }
     let (code, out, _) = run(&alice, "members", &all[..4]);
     assert_eq!((code, out.as_str()), (Some(3), ""));

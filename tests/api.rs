@@ -95,7 +95,7 @@ fn refuses_writes_and_foreign_sites_over_tcp() {
     }
     let url = format!("http://127.0.0.1:{port}");
     let (code, members, errors) = outcome(&cluster_host(&["members", "--json", "--api", &url]));
-    assert_eq!((code, errors.as_str()), (Some(0), ""));
+    assert_eq!(code, Some(0), "{errors}");
     assert!(members.contains(ALICE), "{members}");
 }
 

@@ -3,8 +3,8 @@
 use std::{io::Write, time::Duration};
 
 use clap::Args;
-use cluster_client::Members;
-use cluster_core::NodeName;
+use cluster_client::{Members, Topology};
+use cluster_core::{Health, NodeName};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -55,7 +55,12 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     let members: Members = response.json()?;
     let needs_topologies = !args.json || !members.complete;
     let topologies = if needs_topologies { client.topologies().await?.topologies } else { Vec::new() };
-    for topology in topologies.iter().filter(|topology| !members.complete && !topology.status.answered) {
+    // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
+    let has_found_nodes =
+        |topology: &Topology| topology.members > 0 && topology.status.health == Health::Running;
+    for topology in
+        topologies.iter().filter(|it| !members.complete && !it.status.answered && !has_found_nodes(it))
+    {
         let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
         let (name, reason) = (&topology.name, reason.unwrap_or_default());
         print_error(&format!(
