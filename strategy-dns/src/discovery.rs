@@ -51,6 +51,7 @@ impl Discovery {
         self.has_failed |= lookup.has_failed();
         self.reasons.extend(lookup.failures.iter().map(LookupError::reason));
         self.notes.extend(lookup.skipped.iter().map(|error| format!("skipped {error}").into()));
+        self.notes.extend(lookup.doubt.iter().map(LookupError::reason));
         let mut nodes: Vec<Node> = Vec::new();
         for records in lookup.found.values() {
             self.ttl = Some(self.ttl.map_or(records.ttl, |least| least.min(records.ttl)));

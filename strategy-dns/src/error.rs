@@ -60,6 +60,9 @@ pub(crate) enum LookupError {
         /// Error of each server.
         errors: Vec<(SocketAddr, ServerError)>,
     },
+    /// The name is a Service of Kubernetes with a cluster IP.
+    #[error("the Service {} is not headless: its name has a virtual address, and not those of its pods", .0.to_ascii())]
+    NotHeadless(Name),
 }
 
 impl ServerError {
@@ -117,6 +120,9 @@ impl LookupError {
             Self::NoSuchName { found: None, .. } => reason.with_help(
                 "check the spelling; a headless Service has no name while no pod is ready, unless \
                  publishNotReadyAddresses is true",
+            ),
+            Self::NotHeadless(_) => reason.with_help(
+                "create a second Service with `clusterIP: None` and the same selector, and use its name",
             ),
             Self::Servers { errors, .. } => {
                 let mut helps: Vec<String> = errors.iter().filter_map(|(_, error)| error.help()).collect();

@@ -39,7 +39,8 @@ pub(crate) struct Poller {
 /// How many of the records of a name an answer contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Coverage {
-    All,
+    /// All records, because the name is a headless Service of Kubernetes.
+    Service,
     /// All records, unless the answer is a [`Selection`].
     AllOrSelection,
     /// An unknown share, so no node is ever missing.
@@ -132,13 +133,21 @@ impl Poller {
     }
 
     async fn look_up(&self, resolver: &Resolver, query: &Query, history: &mut History) -> Lookup {
-        let mut lookup =
-            resolver.lookup(query.domain.name(), self.naming.types(), history.name.as_ref()).await;
+        let is_service = self.coverage == Coverage::Service;
+        let candidates = resolver.search.candidates(query.domain.name(), is_service);
+        let mut lookup = resolver.lookup(candidates, self.naming.types(), history.name.as_ref()).await;
         if lookup.name.is_some() && lookup.name != history.name {
             *history = History { name: lookup.name.clone(), selections: BTreeMap::new() };
         }
+        if is_service || lookup.name.as_ref().is_some_and(|name| resolver.search.is_in_cluster(name)) {
+            match resolver.check_headless(&lookup).await {
+                Err(error) if is_service => return Lookup { failures: vec![error], ..Lookup::default() },
+                // With `dns`, each node may have a Service of its own.
+                result => lookup.doubt = result.err().filter(|_| self.queries.len() == 1),
+            }
+        }
         match self.coverage {
-            Coverage::All => {}
+            Coverage::Service => {}
             Coverage::AllOrSelection => {
                 for (kind, records) in &mut lookup.found {
                     let selection = history.selections.entry(*kind).or_default();

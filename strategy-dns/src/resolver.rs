@@ -12,7 +12,7 @@ use crate::{
     client::DnsClient,
     error::{LookupError, ServerError},
     response::{ALIASES_MAX, Alias, Records, Response},
-    search_list::SearchList,
+    search_list::{SearchList, is_service_name},
 };
 
 /// Maximum number of names, or of targets of one name, that are looked up at the same time.
@@ -41,6 +41,8 @@ pub(crate) struct Lookup {
     pub(crate) failures: Vec<LookupError>,
     /// Errors that do not affect the records: those of earlier names of the search list, and missing targets.
     pub(crate) skipped: Vec<LookupError>,
+    /// Why the records may not be those of the nodes.
+    pub(crate) doubt: Option<LookupError>,
 }
 
 /// Final result of the queries for one absolute name and one type.
@@ -51,17 +53,25 @@ enum QueryResult {
 }
 
 impl Resolver {
-    /// Looks up the records of the first name of the search list that has any.
+    /// Looks up the records of the first candidate that has any.
     ///
-    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is an
-    /// error of `in_use`, the name that had the records before: a later name could belong to other nodes. If
-    /// no name has records, an error of any name fails the lookup.
-    pub(crate) async fn lookup(&self, name: &Name, kinds: &[RecordType], in_use: Option<&Name>) -> Lookup {
+    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is
+    /// `in_use`, the name that had the records before: a later name belongs to other nodes. If no name has
+    /// records, an error of any name fails the lookup.
+    pub(crate) async fn lookup(
+        &self,
+        candidates: Vec<Name>,
+        kinds: &[RecordType],
+        in_use: Option<&Name>,
+    ) -> Lookup {
         let (mut failures, mut tried) = (Vec::new(), Vec::new());
         let (mut denied_by, mut exists) = (None, false);
-        for candidate in self.search.candidates(name) {
-            let lookup = self.lookup_absolute(&candidate, kinds).await;
-            if lookup.name.is_some() || (lookup.has_failed() && in_use == Some(&candidate)) {
+        for candidate in candidates {
+            let mut lookup = self.lookup_absolute(&candidate, kinds).await;
+            if lookup.name.is_some() || in_use == Some(&candidate) {
+                if lookup.name.is_none() && !lookup.has_failed() {
+                    lookup.found = no_records(kinds);
+                }
                 return Lookup { skipped: failures, ..lookup };
             }
             exists |= lookup.failures.is_empty();
@@ -74,11 +84,27 @@ impl Resolver {
                 }
             }
         }
-        let answered = if failures.is_empty() { kinds } else { &[] };
-        let found = answered.iter().map(|kind| (*kind, Records::default())).collect();
+        let found = no_records(if failures.is_empty() { kinds } else { &[] });
         let missing = denied_by.filter(|_| !exists);
         failures.extend(missing.map(|server| LookupError::NoSuchName { tried, server, found: None }));
         Lookup { found, failures, ..Lookup::default() }
+    }
+
+    /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless. Such a Service has
+    /// one address of each family, and is the target of its own SRV records. A headless one has its pods there.
+    pub(crate) async fn check_headless(&self, lookup: &Lookup) -> Result<(), LookupError> {
+        let Some(name) = lookup.name.as_ref().filter(|name| is_service_name(name)) else { return Ok(()) };
+        let is_target = |records: &Records| {
+            records.data.iter().any(|data| matches!(data, RData::SRV(srv) if srv.target == *name))
+        };
+        let is_virtual = match lookup.found.get(&RecordType::SRV) {
+            Some(records) => is_target(records),
+            None if lookup.found.values().any(|records| records.data.len() > 1) => false,
+            None => {
+                matches!(self.query(name, RecordType::SRV).await, Ok(QueryResult::Records(it)) if is_target(&it))
+            }
+        };
+        if is_virtual { Err(LookupError::NotHeadless(name.clone())) } else { Ok(()) }
     }
 
     /// Replaces the SRV records of a lookup with the addresses of their targets.
@@ -186,4 +212,8 @@ impl Lookup {
             self.failures.push(failure);
         }
     }
+}
+
+fn no_records(kinds: &[RecordType]) -> BTreeMap<RecordType, Records> {
+    kinds.iter().map(|kind| (*kind, Records::default())).collect()
 }

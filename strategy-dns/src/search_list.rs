@@ -11,17 +11,50 @@ pub(crate) struct SearchList {
     pub(crate) ndots: usize,
 }
 
+/// Zone of the Services in Kubernetes, unless the cluster has another domain.
+const SERVICE_ZONE_DEFAULT: &str = "svc.cluster.local.";
+
 impl SearchList {
-    /// Returns the absolute names to look up, in order. A name with a trailing dot is already absolute.
+    /// Returns the absolute names to look up, in order. A name of Kubernetes stays in its cluster: a Service without
+    /// ready pods does not exist, and a wildcard in another domain would take its place.
+    ///
+    /// Names of Kubernetes end with `svc`, or with `svc` and the domain of the cluster. If `is_service`, shorter
+    /// names are Services too.
+    pub(crate) fn candidates(&self, name: &Name, is_service: bool) -> Vec<Name> {
+        let (mut candidates, mut absolute) = (self.all_candidates(name), name.clone());
+        absolute.set_fqdn(true);
+        let is_complete = self.is_in_cluster(&absolute) || (is_service && is_service_name(name));
+        if is_complete || name.is_fqdn() {
+            return vec![absolute];
+        }
+        let ends_with_svc = name.iter().next_back().is_some_and(is_svc);
+        if (is_service || ends_with_svc) && self.service_zones().next().is_some() {
+            // `SERVICE.NAMESPACE` may also exist in the public DNS. A longer name is not that of a Service.
+            let is_other = !ends_with_svc && name.num_labels() > 2;
+            candidates.retain(|it| self.is_in_cluster(it) || (is_other && *it == absolute));
+        }
+        candidates
+    }
+
+    /// Whether an absolute name is in the zone of the Services of Kubernetes.
+    pub(crate) fn is_in_cluster(&self, name: &Name) -> bool {
+        let default = Name::from_ascii(SERVICE_ZONE_DEFAULT).ok();
+        self.service_zones().chain(&default).any(|zone| zone.zone_of(name))
+    }
+
+    /// Returns `svc.DOMAIN`. The kubelet writes `NAMESPACE.svc.DOMAIN svc.DOMAIN DOMAIN` into each pod.
+    fn service_zones(&self) -> impl Iterator<Item = &Name> {
+        let has_namespace = |zone: &Name| self.domains.iter().any(|it| it.base_name().eq_ignore_root(zone));
+        self.domains.iter().filter(move |it| it.iter().next().is_some_and(is_svc) && has_namespace(it))
+    }
+
+    /// Returns the names of all domains, in order.
     ///
     /// A name with a dot is first tried as it is written, whatever `ndots` is. `inet_res` of Erlang does the
     /// same, so libcluster finds the same nodes.
-    pub(crate) fn candidates(&self, name: &Name) -> Vec<Name> {
+    fn all_candidates(&self, name: &Name) -> Vec<Name> {
         let mut absolute = name.clone();
         absolute.set_fqdn(true);
-        if name.is_fqdn() {
-            return vec![absolute];
-        }
         // A name that is too long with the domain cannot exist.
         let appended = self.domains.iter().filter_map(|domain| name.clone().append_domain(domain).ok());
         let mut candidates: Vec<Name> = appended
@@ -43,6 +76,15 @@ impl SearchList {
     }
 }
 
+/// Whether a name has the form `SERVICE.NAMESPACE.svc.DOMAIN`.
+pub(crate) fn is_service_name(name: &Name) -> bool {
+    name.num_labels() > 3 && name.iter().nth(2).is_some_and(is_svc)
+}
+
+fn is_svc(label: &[u8]) -> bool {
+    label.eq_ignore_ascii_case(b"svc")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -51,7 +93,7 @@ mod tests {
     fn check(name: &str, domains: &[&str], ndots: usize, expected: &[&str]) {
         let parse = |text: &&str| Name::from_ascii(text).unwrap();
         let search = SearchList { domains: domains.iter().map(parse).collect(), ndots };
-        let found: Vec<_> = search.candidates(&parse(&name)).iter().map(Name::to_ascii).collect();
+        let found: Vec<_> = search.candidates(&parse(&name), false).iter().map(Name::to_ascii).collect();
         assert_eq!(found, expected);
     }
 
@@ -69,5 +111,32 @@ mod tests {
         let tried =
             ["app.x.", "app.x.ns.svc.cluster.local.", "app.x.svc.cluster.local.", "app.x.cluster.local."];
         check("app.x", &kubernetes, 5, &tried);
+    }
+
+    #[test]
+    fn names_of_kubernetes_stay_in_the_cluster() {
+        let pod = ["ns.svc.k8s.test", "svc.k8s.test", "k8s.test", "corp.test"];
+        let parse = |text: &&str| Name::from_ascii(text).unwrap();
+        for (name, is_service, domains, expected) in [
+            ("app", true, &pod[..], "app.ns.svc.k8s.test. app.svc.k8s.test."),
+            ("app.dev", true, &pod, "app.dev.ns.svc.k8s.test. app.dev.svc.k8s.test."),
+            ("a.n.svc", false, &pod, "a.n.svc.ns.svc.k8s.test. a.n.svc.svc.k8s.test. a.n.svc.k8s.test."),
+            ("a.n.svc.k8s.test", false, &pod, "a.n.svc.k8s.test."),
+            ("a.n.svc.cluster.local", false, &pod[3..], "a.n.svc.cluster.local."),
+            ("a.n.svc.other.test", true, &pod[3..], "a.n.svc.other.test."),
+            (
+                "a.b.example",
+                true,
+                &pod[..2],
+                "a.b.example. a.b.example.ns.svc.k8s.test. a.b.example.svc.k8s.test.",
+            ),
+            ("app", true, &pod[3..], "app.corp.test. app."),
+            ("app", true, &["svc.corp.test", "corp.test"], "app.svc.corp.test. app.corp.test. app."),
+        ] {
+            let search = SearchList { domains: domains.iter().map(parse).collect(), ndots: 5 };
+            let found: Vec<_> =
+                search.candidates(&parse(&name), is_service).iter().map(Name::to_ascii).collect();
+            assert_eq!(found.join(" "), expected);
+        }
     }
 }

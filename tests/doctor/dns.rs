@@ -33,3 +33,21 @@ fn reports_an_unknown_name_and_a_server_that_does_not_respond() {
         check failed: discovery (t): app.example. (A, AAAA) at 127.0.0.1:PORT: no answer within 500ms; to fix it: check that the DNS server runs, and that UDP port PORT is open.
     "#]]);
 }
+
+/// These are the records of `coredns` for a Service with a cluster IP.
+#[test]
+#[ignore = "needs knotd"]
+fn reports_a_service_that_is_not_headless() {
+    let records = "app.prod.svc 5 A 10.96.0.7\napp.prod.svc 5 SRV 0 100 80 app.prod.svc";
+    let (knot, plugins) = (Knot::start(&[("cluster.local.", records)]), Plugins::with(&[DNS]));
+    let config = format!(
+        "[topologies.t]\nstrategy = 'kubernetes_dns'\nconnect = 'none'\n[topologies.t.config]\n\
+         service = 'app.prod.svc.cluster.local'\napplication_name = 'app'\nnameservers = ['{}']\n",
+        knot.address()
+    );
+    Setup::new(&config, plugins.path()).diagnose().check(&expect![[r#"
+        fail discovery [t] the Service app.prod.svc.cluster.local. is not headless: its name has a virtual address, and not those of its pods
+          fix: create a second Service with `clusterIP: None` and the same selector, and use its name
+        check failed: discovery (t): the Service app.prod.svc.cluster.local. is not headless: its name has a virtual address, and not those of its pods; to fix it: create a second Service with `clusterIP: None` and the same selector, and use its name.
+    "#]]);
+}

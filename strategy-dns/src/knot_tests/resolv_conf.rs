@@ -38,10 +38,9 @@ fn tries_a_name_with_a_dot_before_the_search_list() {
     start(&file, "api.x.").wait_complete(&["app@127.0.0.5"]);
     // In libcluster 3.5.0, `ndots` has no effect.
     write_file(&file, &format!("{server}options ndots:5\n"));
-    let topology = start(&file, "api.x");
-    topology.wait_complete(&["app@127.0.0.5"]);
+    start(&file, "api.x").wait_complete(&["app@127.0.0.5"]);
     knot.change("x.", &["api 60 A"], &[]);
-    topology.wait_complete(&["app@127.0.0.2"]);
+    start(&file, "api.x").wait_complete(&["app@127.0.0.2"]);
     let missing = start(&file, "none.x");
     missing.wait_reason(&[], &["none.x., none.x.a.example., none.x.b.example. at 127.0.0.1:", "NXDOMAIN"]);
 }
@@ -96,6 +95,25 @@ fn the_search_ends_if_the_name_in_use_fails() {
     knot.write_config(&["b.example."]);
     knot.reload();
     topology.wait_reason(&["app@127.0.0.2"], &["api.a.example. (A, AAAA) at 127.0.0.1:", "REFUSED"]);
+}
+
+#[test]
+#[ignore = "needs knotd"]
+fn a_wildcard_is_used_only_until_an_earlier_name_has_answered() {
+    let knot = Knot::start(&[("a.example.", ""), ("b.example.", "* 60 A 127.0.0.9")]);
+    let scratch = tempfile::tempdir().unwrap();
+    let file = scratch.path().join("resolv.conf");
+    fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example b.example\n", knot.port()))
+        .unwrap();
+    let topology = start(&file, "api");
+    topology.wait_complete(&["app@127.0.0.9"]);
+    // First the name does not exist, and then it has no address.
+    for remaining in [&[][..], &["api 60 TXT other"]] {
+        knot.change("a.example.", &[], &["api 60 A 127.0.0.2"]);
+        topology.wait_complete(&["app@127.0.0.2"]);
+        knot.change("a.example.", &["api 60 A"], remaining);
+        topology.wait_complete(&[]);
+    }
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Discover for KubernetesDns {
     fn new(config: &KubernetesDnsConfig) -> Result<Self> {
         let query = Query { basename: Some(config.application_name.clone()), domain: config.service.clone() };
         let naming = Naming::Addresses { types: config.family.types().to_vec(), family: config.family };
-        Ok(Self(Poller::new(vec![query], naming, Coverage::All, config.common())))
+        Ok(Self(Poller::new(vec![query], naming, Coverage::Service, config.common())))
     }
 
     async fn discover(&mut self, _: &KubernetesDnsConfig, ctx: &Context) -> Result<View> {

@@ -71,7 +71,7 @@ impl Discover for KubernetesDnsSrv {
     fn new(config: &KubernetesDnsSrvConfig) -> Result<Self> {
         let domain = config.lookup_name(environment())?;
         let query = Query { basename: Some(config.application_name.clone()), domain };
-        Ok(Self(Poller::new(vec![query], Naming::Targets, Coverage::All, config.common())))
+        Ok(Self(Poller::new(vec![query], Naming::Targets, Coverage::Service, config.common())))
     }
 
     async fn discover(&mut self, _: &KubernetesDnsSrvConfig, ctx: &Context) -> Result<View> {

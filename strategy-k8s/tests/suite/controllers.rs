@@ -5,7 +5,7 @@
 use std::{cell::Cell, fs, path::PathBuf};
 
 use cluster_core::Health;
-use cluster_sdk::{Completeness, testing::TestHost};
+use cluster_sdk::{Completeness, Reason, Report, testing::TestHost};
 use serde_json::{Value, json};
 use strategy_dns::{Dns, KubernetesDns, KubernetesDnsSrv};
 use tempfile::TempDir;
@@ -68,6 +68,62 @@ fn all_strategies_follow_a_deployment_from_60_to_10_to_8_pods() {
     assert!(log.contains(&format!("SRV IN {name}. tcp")), "no query was repeated over TCP");
 }
 
+#[test]
+#[ignore = "make test-real"]
+fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
+    let deployment = Deployment::start();
+    let (_coredns, server) = deployment.start_coredns();
+    let file = deployment.directory.path().join("resolv.conf");
+    let search = "demo.svc.cluster.local svc.cluster.local cluster.local corp.test";
+    fs::write(&file, format!("nameserver {server}\nsearch {search}\noptions ndots:5\n")).unwrap();
+    let config = |mut options: Value| {
+        options["resolv_conf"] = json!(file);
+        options["polling_interval"] = json!("200ms");
+        options["max_ttl"] = json!(0);
+        options
+    };
+    let service = |name: &str| {
+        TestHost::discover::<KubernetesDns>(config(json!({ "service": name, "application_name": "myapp" })))
+            .unwrap()
+    };
+    let dns = |name: &str| {
+        TestHost::discover::<Dns>(config(
+            json!({ "query": name, "node_basename": "myapp", "family": "ipv4" }),
+        ))
+        .unwrap()
+    };
+    let short = dns("myapp");
+    wait_for_hosts(&short, ["192.0.2.1".to_owned()].into_iter());
+    let hosts =
+        [service("myapp"), service("myapp.demo"), dns("myapp.demo.svc"), dns("myapp.demo.svc.cluster.local")];
+    hosts.iter().for_each(|host| assert_eq!(host.next_view().unwrap().names(), [""; 0]));
+    for replicas in [1, 0] {
+        let pods = deployment.scale(replicas);
+        for host in hosts.iter().chain([&short]) {
+            wait_for_hosts(host, pods.iter().map(|[_, four]| four.clone()));
+        }
+    }
+
+    deployment.cluster.apply(json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": { "name": "web", "namespace": NAMESPACE },
+        "spec": { "selector": { "app": "myapp" }, "ports": [{ "port": 80 }] },
+    }));
+    let options = json!({ "service": "web", "namespace": NAMESPACE, "application_name": "myapp" });
+    let by_name = TestHost::discover::<KubernetesDnsSrv>(config(options)).unwrap();
+    for (host, health) in
+        [(service("web"), Health::Degraded), (by_name, Health::Degraded), (dns("web"), Health::Running)]
+    {
+        let is_cause =
+            |reason: &Reason| reason.message().contains("web.demo.svc.cluster.local. is not headless");
+        host.wait_for_status(|status| {
+            status.health == health && status.reason.as_ref().is_some_and(is_cause)
+        })
+        .unwrap();
+        let has_nodes = |report: &Report| matches!(report, Report::Reset(view) if !view.nodes.is_empty());
+        assert_eq!(host.reports().iter().any(has_nodes), health == Health::Running);
+    }
+}
+
 /// libcluster 3.5.0 reads `status.podIP` or the Endpoints. Both have only the primary family.
 #[test]
 #[ignore = "make test-real"]
@@ -124,11 +180,12 @@ impl Deployment {
         Self { _controllers: controllers, cluster, directory, started: Cell::new(0) }
     }
 
-    /// Returns the process and its address.
+    /// Returns the process and its address. Each name in the domain `corp.test` has an address.
     fn start_coredns(&self) -> (Process, String) {
         let (port, kubeconfig) = (free_port(), write_kubeconfig(&self.cluster, &self.directory));
         let config = format!(
-            ".:{port} {{\n bind 127.0.0.1\n log\n kubernetes cluster.local {{\n kubeconfig {} test\n }}\n}}\n",
+            ".:{port} {{\n bind 127.0.0.1\n log\n kubernetes cluster.local {{\n kubeconfig {} test\n }}\n}}\n\
+             corp.test:{port} {{\n bind 127.0.0.1\n template IN A {{\n answer \"{{{{ .Name }}}} 5 IN A 192.0.2.1\"\n }}\n}}\n",
             kubeconfig.display()
         );
         fs::write(self.directory.path().join("Corefile"), config).unwrap();
