@@ -10,8 +10,9 @@ use std::{
 
 use serde_json::json;
 use test_support::{
+    Process, free_port,
     server::{Reply, Server},
-    write_file,
+    tied, write_file,
 };
 
 use crate::host::{BASIC, Host, Launch, Plugins, cluster_host, outcome, private_directory};
@@ -181,4 +182,28 @@ fn check_refuses_a_password_in_a_url() {
         "{all}"
     );
     assert!(!all.contains("hunter2"), "{all}");
+}
+
+/// ring cannot verify this signature, and the message of rustls for it is a list of numbers.
+#[test]
+#[ignore = "needs openssl"]
+fn http_names_an_unsupported_algorithm() {
+    let (directory, plugins, port) = (private_directory(), Plugins::with(&[BASIC]), free_port());
+    let script = format!(
+        "new='openssl req -config /dev/null -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256'
+        $new -subj /CN=ca -keyout ca.key -out ca.crt -addext basicConstraints=CA:true
+        $new -subj /CN=server -CA ca.crt -CAkey ca.key -sha512 -keyout server.key -out server.crt \
+            -addext basicConstraints=CA:false -addext subjectAltName=IP:127.0.0.1
+        exec openssl s_server -www -accept 127.0.0.1:{port} -cert server.crt -key server.key"
+    );
+    let server = Process::start(tied("sh").args(["-ec", &script]).current_dir(&directory));
+    server.wait_line("ACCEPT");
+    let ca = directory.path().join("ca.crt");
+    let config = format!(
+        "[topologies.t]\nstrategy = 'http'\nconnect = 'none'\nconfig = {{ url = 'https://127.0.0.1:{port}/', ca_file = {ca:?} }}"
+    );
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_health("t", "degraded", &["TLS: "]);
+    let reason = host.topology("t")["reason"].to_string();
+    assert!(reason.contains("is signed with ECDSA with SHA-512, which is not supported"), "{reason}");
 }

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::runtime::{diagnose, run};
-use crate::{config::ConfigError, local::LocalNode};
+use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 
 /// Strategy whose nodes meet in a store: each node writes an entry, and reads the entries of the others.
 ///
@@ -138,5 +138,15 @@ pub trait Registry: Sized + 'static {
     /// The connection is lost.
     fn changed(&mut self) -> impl Future<Output = Result<()>> {
         std::future::pending()
+    }
+
+    /// Returns what is wrong with a connection that works, such as missing encryption. The SDK calls it after
+    /// each operation.
+    ///
+    /// The topology shows a [warning](Check::warn) as a note, and is degraded while a check
+    /// [fails](Check::fail). The entries are used in both cases. `doctor` prints all checks.
+    #[must_use]
+    fn checks(&self) -> Vec<Check> {
+        Vec::new()
     }
 }

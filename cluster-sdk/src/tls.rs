@@ -38,6 +38,18 @@ pub use self::lenient::LenientVerifier;
 /// Maximum size of a file for TLS.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
+/// Algorithms that OpenSSL supports, and ring not or only in part, by the beginning of their identifiers in DER.
+/// RFC 4055, RFC 5480, RFC 5758 and RFC 8410 define the identifiers.
+const ALGORITHMS: [(&[u8], &str); 7] = [
+    (b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x23", "ECDSA P-521"),
+    (b"\x06\x07\x2a\x86\x48\xce\x3d\x04\x01", "ECDSA with SHA-1"),
+    (b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x04", "ECDSA with SHA-512"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05", "RSA with SHA-1"),
+    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", "RSA-PSS"),
+    (b"\x06\x03\x2b\x65\x70", "Ed25519"),
+    (b"\x06\x03\x2b\x65\x71", "Ed448"),
+];
+
 /// Options of a TLS client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
@@ -162,11 +174,43 @@ pub fn help(err: &rustls::Error) -> Option<&'static str> {
         rustls::Error::InvalidCertificate(
             Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
         ) => "use a host name that is in the certificate of the server",
+        rustls::Error::InvalidCertificate(
+            Certificate::UnsupportedSignatureAlgorithmContext { .. }
+            | Certificate::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => "use certificates with keys of RSA, ECDSA P-256 or P-384, and sign them with SHA-256 or SHA-384",
+        rustls::Error::AlertReceived(Alert::HandshakeFailure) => {
+            "the server may require client_cert, or an algorithm that is not supported: ECDSA P-521, RSA-PSS, Ed448, or \
+             a cipher without ECDHE and AEAD; read its log"
+        }
         rustls::Error::AlertReceived(Alert::CertificateRequired) => "set client_cert and client_key",
         rustls::Error::AlertReceived(_) => "check client_cert: the server may require another CA",
         _ => return None,
     };
     Some(help)
+}
+
+/// Returns the name of an algorithm that is not or only partly supported, such as `ECDSA P-521`. `identifier`
+/// is the content of an `AlgorithmIdentifier` in DER, as in the errors of rustls.
+#[must_use]
+pub fn algorithm_name(identifier: &[u8]) -> Option<&'static str> {
+    ALGORITHMS.iter().find(|(start, _)| identifier.starts_with(start)).map(|(_, name)| *name)
+}
+
+/// Returns the message of an error. For an unsupported algorithm, that of rustls is a list of numbers.
+#[cfg(feature = "http")]
+pub(crate) fn message(err: &rustls::Error) -> String {
+    let rustls::Error::InvalidCertificate(
+        Certificate::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: identifier, .. }
+        | Certificate::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            public_key_algorithm_id: identifier,
+            ..
+        },
+    ) = err
+    else {
+        return err.to_string();
+    };
+    let name = algorithm_name(identifier).unwrap_or("a rare algorithm");
+    format!("a certificate of the server is signed with {name}, which is not supported")
 }
 
 /// A configuration for URLs without TLS. It needs no CA certificates.

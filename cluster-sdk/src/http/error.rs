@@ -208,7 +208,7 @@ impl Failure {
             }
             _ => "read the log of the server",
         });
-        Self::new(HttpErrorKind::Tls, format!("TLS: {err}")).with_help(help)
+        Self::new(HttpErrorKind::Tls, format!("TLS: {}", tls::message(err))).with_help(help)
     }
 }
 

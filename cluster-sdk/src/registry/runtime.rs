@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     context::{Context, StopReason},
-    diagnosis::Check,
+    diagnosis::{Check, CheckResult},
     error_reason::error_reason,
     local::LocalNode,
 };
@@ -70,17 +70,24 @@ pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<
 
 /// Connects to the store and reads the list once.
 pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -> Vec<Check> {
-    let listed = async { R::connect(&config, &local.cluster).await?.list().await };
-    let listed = timeout(OPERATION_TIMEOUT, listed).await;
-    match listed.unwrap_or_else(|_| Err(NoAnswer(OPERATION_TIMEOUT).into())).map(valid_nodes) {
-        Ok((nodes, None)) => vec![Check::pass("store", format!("it has {} nodes", nodes.len()))],
-        Ok((_, Some(skipped))) => vec![Check::warn("store", skipped.message(), SKIPPED_HELP)],
+    let listed = async {
+        let mut store = R::connect(&config, &local.cluster).await?;
+        Ok((valid_nodes(store.list().await?), store.checks()))
+    };
+    let listed: Result<_> =
+        timeout(OPERATION_TIMEOUT, listed).await.unwrap_or_else(|_| Err(NoAnswer(OPERATION_TIMEOUT).into()));
+    let (first, others) = match listed {
+        Ok(((nodes, None), checks)) => {
+            (Check::pass("store", format!("it has {} nodes", nodes.len())), checks)
+        }
+        Ok(((_, Some(skipped)), checks)) => (Check::warn("store", skipped.message(), SKIPPED_HELP), checks),
         Err(err) => {
             let reason = error_reason(&err);
             let help = reason.help().unwrap_or("check the config of the topology, and the store");
-            vec![Check::fail("store", reason.message(), help)]
+            (Check::fail("store", reason.message(), help), Vec::new())
         }
-    }
+    };
+    [first].into_iter().chain(others).collect()
 }
 
 impl Session {
@@ -113,7 +120,7 @@ impl Session {
             }
         };
         match result {
-            Ok(()) if self.protocol.works() => self.report_health(),
+            Ok(()) if self.protocol.works() => self.report_health(store.iter().flat_map(R::checks)),
             Ok(()) => {}
             Err(err) => {
                 *store = None;
@@ -196,16 +203,27 @@ impl Session {
         }
     }
 
-    fn report_health(&self) {
-        match (self.protocol.rival(), &self.skipped) {
-            (Some((name, incarnation)), _) => self.ctx.degraded(
-                Reason::new(format!(
-                    "this node is not announced: another process uses the name {name}, with the later incarnation {incarnation}"
-                ))
-                .with_help("give each node its own name; the entry of a process that has ended expires soon"),
-            ),
-            (None, Some(skipped)) => self.ctx.healthy_with_note(skipped.clone()),
-            (None, None) => self.ctx.healthy(),
+    fn report_health(&self, checks: impl Iterator<Item = Check>) {
+        let rival = self.protocol.rival().map(|(name, incarnation)| {
+            Reason::new(format!(
+                "this node is not announced: another process uses the name {name}, with the later incarnation {incarnation}"
+            ))
+            .with_help("give each node its own name; the entry of a process that has ended expires soon")
+        });
+        let (mut problems, mut notes) = (Vec::from_iter(rival), Vec::from_iter(self.skipped.clone()));
+        for Check { result, message, help, .. } in checks {
+            let reason = help.into_iter().fold(Reason::new(message), Reason::with_help);
+            match result {
+                CheckResult::Fail => problems.push(reason),
+                CheckResult::Warn => notes.push(reason),
+                CheckResult::Pass | CheckResult::Skipped => {}
+            }
+        }
+        let is_degraded = !problems.is_empty();
+        match Reason::join(problems.into_iter().chain(notes)) {
+            Some(reason) if is_degraded => self.ctx.degraded(reason),
+            Some(note) => self.ctx.healthy_with_note(note),
+            None => self.ctx.healthy(),
         }
     }
 
