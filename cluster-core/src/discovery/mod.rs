@@ -11,6 +11,7 @@
 //!
 //! The membership decides what follows for the member, and when a topology removes it.
 
+mod departure;
 mod prune;
 mod report;
 mod reported_node;

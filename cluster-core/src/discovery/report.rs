@@ -101,13 +101,14 @@ impl Topology {
         let index = self.part_index(part.as_ref())?;
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
         self.add_part(index, part, now);
-        if local.is_some() {
-            self.local_parts |= 1 << index;
-        } else if is_complete && !nodes.is_empty() {
-            self.local_parts &= !(1 << index);
-        }
         if let Some(local) = local {
-            self.is_local_leaving = local.is_leaving();
+            self.confirm_local(&local, index);
+        } else if is_complete {
+            self.departures.handle_local_missing(index, nodes.is_empty());
+            // After an empty list, the other members stay too.
+            if !nodes.is_empty() {
+                self.local_parts &= !(1 << index);
+            }
         }
         let mut accepted = Accepted::default();
         let confirmation = Confirmation { now, part: 1 << index };
@@ -135,6 +136,13 @@ impl Topology {
         }
         self.has_answered |= self.answers.iter().all(|answer| !answer.is_awaited);
         Ok(accepted)
+    }
+
+    /// Handles the report of the local node by a part.
+    fn confirm_local(&mut self, local: &Node, part: usize) {
+        self.is_local_leaving = local.is_leaving();
+        self.local_parts |= 1 << part;
+        self.departures.handle_local_listed(part);
     }
 
     /// Renews the nodes of a partial list. A complete list renews all nodes of its part through
@@ -182,13 +190,11 @@ impl Topology {
             self.add_part(index, changes.part.clone(), now);
         }
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
-        if upserts.iter().any(|node| Some(node.name()) == local) {
-            self.local_parts |= 1 << index;
-        } else if removals.iter().any(|node| Some(node.name()) == local) {
+        if removals.iter().any(|node| Some(node.name()) == local) {
             self.local_parts &= !left_parts;
         }
-        if let Ok(index) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
-            self.is_local_leaving = upserts.remove(index).is_leaving();
+        if let Ok(position) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
+            self.confirm_local(&upserts.remove(position), index);
         }
         let mut accepted = Accepted::default();
         for removal in &removals {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    departure::Departures,
     prune::PrunePolicy,
     reported_node::{Absence, Parts, ReportedNode, Status},
 };
@@ -66,6 +67,7 @@ pub(crate) struct Topology {
     pub(super) local_parts: Parts,
     /// Whether the source reports the local node as leaving. A draining node makes no connections.
     pub(super) is_local_leaving: bool,
+    pub(crate) departures: Departures,
     /// Health that the strategy or its supervisor reported.
     pub(super) health: (Health, Option<Reason>),
     /// Why the last report was refused.
@@ -151,6 +153,7 @@ impl Topology {
             has_answered: false,
             local_parts: 0,
             is_local_leaving: false,
+            departures: Departures::default(),
             health: (Health::Starting, None),
             refusal: None,
             ttl: None,
@@ -193,8 +196,17 @@ impl Topology {
         self.has_answered
     }
 
+    pub(crate) fn awaits_list(&self) -> bool {
+        self.awaits_list
+    }
+
     pub(crate) fn is_local_leaving(&self) -> bool {
-        self.is_local_leaving
+        self.is_local_leaving || self.departures.is_local_leaving()
+    }
+
+    /// Returns the readiness of a node according to the source.
+    pub(crate) fn readiness(&self, node: &ReportedNode) -> Readiness {
+        if self.departures.is_leaving(node) { Readiness::Leaving } else { node.node.readiness() }
     }
 
     /// Whether the strategy announces the local node, or lists it.
@@ -286,6 +298,9 @@ impl Topology {
     /// Handles another configuration of the source. Its nodes stay until the new source has answered.
     pub(crate) fn replace_source(&mut self, now: Now) {
         for (name, node) in &mut self.nodes {
+            if self.departures.is_leaving(node) {
+                node.node = node.node.clone().with_leaving();
+            }
             if node.absence() != Some(Absence::Silent) {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
             }
@@ -295,6 +310,8 @@ impl Topology {
         self.answers.clear();
         self.local_parts = 0;
         self.is_local_leaving = false;
+        // If the new source does not list the local node either, it is still leaving.
+        self.departures.reset(self.departures.is_local_leaving().into());
         self.awaits_list = true;
         self.ttl = None;
     }
@@ -304,6 +321,8 @@ impl Topology {
         self.local_parts = self.get(name).map_or(0, |local| local.parts);
         self.is_local_leaving =
             self.get(name).is_some_and(|local| !local.is_heartbeat && local.node.is_leaving());
+        self.departures
+            .reset(self.get(name).filter(|it| it.absence().is_none()).map_or(0, |local| local.parts));
         self.remove(name);
     }
 

@@ -90,10 +90,7 @@ fn state(
     };
     let left = || Some(ReasonCode::Left.because("the node left"));
     match (conclusion, failure) {
-        _ if is_terminating(evidence) => (
-            MemberState::Leaving,
-            Some(ReasonCode::Terminating.because("its source reports that it will end")),
-        ),
+        _ if is_terminating(evidence) => (MemberState::Leaving, Some(terminating())),
         (Some(_), _) if has_left => (not_up, left()),
         (Some(conclusion), _) if !probe.answers() => (not_up, conclusion_reason(*probe, conclusion)),
         _ if life == Life::Unsupported => (not_up, of_sources),
@@ -112,6 +109,10 @@ fn state(
         }
         _ => (not_up, of_sources),
     }
+}
+
+pub(super) fn terminating() -> Reason {
+    ReasonCode::Terminating.because("its source reports that it will end")
 }
 
 /// Rule 9: returns the conclusion of the failure detector, if it applies.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use super::{
     Membership,
-    decision::{Decision, SourceDecision},
+    decision::{Decision, SourceDecision, terminating},
     evidence::{Claim, ConnectionEvidence, Evidence, Probe, Service, Source},
     record::Record,
 };
@@ -14,7 +14,7 @@ use crate::{
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
     name::NodeName,
     node::{Node, Readiness},
-    reason::ReasonCode,
+    reason::{Reason, ReasonCode},
 };
 
 impl Membership {
@@ -42,10 +42,11 @@ impl Membership {
 
     fn source<'a>(&'a self, topology: &Topology, reported: &'a ReportedNode) -> Source<'a> {
         let spec = topology.spec();
+        let stated = Service { readiness: topology.readiness(reported), ..service(reported.node()) };
         let (claim, service) = match (reported.is_heartbeat(), spec.uses_failure_detector) {
             (true, _) => (Claim::Heartbeat, Service::default()),
-            (false, true) => (Claim::Exists, service(reported.node())),
-            (false, false) => (Claim::Listed, service(reported.node())),
+            (false, true) => (Claim::Exists, stated),
+            (false, false) => (Claim::Listed, stated),
         };
         let connection = self.connection(topology, reported.node().name());
         let connection = spec.connector.map(|_| ConnectionEvidence {
@@ -127,7 +128,7 @@ impl Membership {
             None if topology.spec().connector.is_some() => (ConnectionState::Down, reported.since()),
             None => (ConnectionState::None, reported.since()),
         };
-        let readiness = match reported.node().readiness() {
+        let readiness = match topology.readiness(reported) {
             _ if reported.is_heartbeat() => Readiness::Ready,
             // The connection decides, so the readiness must cause no event.
             Readiness::NotReady if connection != ConnectionState::None => Readiness::Ready,
@@ -147,7 +148,10 @@ impl Membership {
     /// Returns the member of the local node. Its daemon has no doubt that it lives.
     pub(super) fn local_member(&self, local: &Node, wall: SystemTime) -> Member {
         let old = self.members.get(local.name()).map(Arc::as_ref);
+        let has_left = self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
         let (state, reason) = match self.absence.clone() {
+            // As at the other nodes, the member stays `leaving` when its application ends.
+            _ if self.is_terminating() && !has_left => (MemberState::Leaving, Some(terminating())),
             None if local.is_leaving() => {
                 (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
             }

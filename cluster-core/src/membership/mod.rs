@@ -27,6 +27,7 @@ mod overview;
 mod record;
 mod restore;
 mod status;
+mod terminating;
 
 #[cfg(test)]
 mod tests;
@@ -122,6 +123,10 @@ pub struct Membership {
     local: Option<Node>,
     /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
+    /// Result of [`Membership::is_terminating`] after the previous input.
+    was_terminating: bool,
+    /// Local member, if it was terminating before a restart or a reload. It counts until the sources have answered.
+    saved_terminating: Option<Arc<Member>>,
     /// See [`SavedEvidence::runtime_attributes`](crate::SavedEvidence::runtime_attributes).
     runtime_attributes: Arc<[String]>,
     /// See [`SavedEvidence::ended`](crate::SavedEvidence::ended).
@@ -152,6 +157,8 @@ impl Membership {
         let mut membership = Self {
             local: None,
             absence: None,
+            was_terminating: false,
+            saved_terminating: None,
             runtime_attributes: Arc::default(),
             ended: None,
             revision,
@@ -167,6 +174,7 @@ impl Membership {
             effects: Vec::new(),
             events: Vec::new(),
         };
+        membership.save_terminating();
         if let Some(node) = local {
             membership.set_local(node, now);
         }
@@ -273,10 +281,23 @@ impl Membership {
         self.finish(now);
     }
 
+    /// Sets whether a node is `leaving` as soon as it disappears from the lists of a topology. An empty list never has
+    /// this effect. Without a call, a missing node keeps its state until it is removed.
+    pub fn set_missing_is_leaving(&mut self, name: &TopologyName, is_leaving: bool, now: Now) {
+        if let Some(topology) =
+            self.topologies.get_mut(name).filter(|it| it.departures.is_enabled != is_leaving)
+        {
+            topology.departures.is_enabled = is_leaving;
+            self.refresh_unconfirmed(name, now);
+            self.finish(now);
+        }
+    }
+
     /// Handles a changed configuration of the strategy. The members stay until the new source has answered.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
         let Some(topology) = self.topologies.get_mut(name) else { return };
         topology.replace_source(now);
+        self.save_terminating();
         self.refresh_unconfirmed(name, now);
         self.finish(now);
     }
@@ -388,7 +409,8 @@ impl Membership {
     /// Ends each input: derives the members of changed connections, removes nodes that are due, starts
     /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
-        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || self.is_terminating();
+        let is_terminating = self.refresh_terminating(now);
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || is_terminating;
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
@@ -527,12 +549,6 @@ impl Membership {
     #[must_use]
     pub fn heartbeat_source(&self, name: &NodeName) -> Option<IpAddr> {
         self.reports(name).find_map(|(_, reported)| reported.node().source())
-    }
-
-    /// Whether a source reports that the local node will end, such as a pod that terminates.
-    #[must_use]
-    pub fn is_terminating(&self) -> bool {
-        self.topologies.values().any(Topology::is_local_leaving)
     }
 
     /// Returns the name of the local node.

@@ -24,6 +24,11 @@ impl Membership {
         awaits_local: bool,
         now: Now,
     ) {
+        self.saved_terminating.take_if(|_| self.topologies.is_empty());
+        if self.is_terminating() {
+            // If the first list does not contain the local node, it is still leaving.
+            self.topologies.values_mut().for_each(|topology| topology.departures.reset(1));
+        }
         let members: Vec<Arc<Member>> = self.members.values().cloned().collect();
         for member in &members {
             if member.is_self && awaits_local && self.local.is_none() {

@@ -116,7 +116,10 @@ pub struct ConnectRetry {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Prune(PrunePolicy);
+pub struct Prune {
+    policy: PrunePolicy,
+    is_leaving: bool,
+}
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -127,6 +130,9 @@ struct PruneTable {
     /// Longer time that applies while the results are empty, because an empty result is usually an error of
     /// the source.
     hold: ConfigDuration,
+    /// Whether a node is `leaving` from the first result without it, unless that result is empty. Set it if the
+    /// source removes a node before it stops, as Nomad does. Do not set it for Consul.
+    leaving: bool,
 }
 
 impl Options {
@@ -230,13 +236,18 @@ impl Prune {
     /// Returns the policy for the membership.
     #[must_use]
     pub const fn policy(self) -> PrunePolicy {
-        self.0
+        self.policy
+    }
+
+    /// Whether a missing node is `leaving`.
+    pub(crate) const fn is_leaving(self) -> bool {
+        self.is_leaving
     }
 }
 
 impl From<PrunePolicy> for Prune {
     fn from(policy: PrunePolicy) -> Self {
-        Self(policy)
+        Self { policy, is_leaving: false }
     }
 }
 
@@ -250,13 +261,14 @@ impl<'de> Deserialize<'de> for Prune {
             }
             fn visit_str<E: Error>(self, word: &str) -> Result<Prune, E> {
                 match word {
-                    "never" => Ok(Prune(PrunePolicy { never: true, ..PrunePolicy::default() })),
+                    "never" => Ok(PrunePolicy { never: true, ..PrunePolicy::default() }.into()),
                     _ => Err(E::invalid_value(de::Unexpected::Str(word), &self)),
                 }
             }
             fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<Prune, A::Error> {
                 let table = PruneTable::deserialize(de::value::MapAccessDeserializer::new(map))?;
-                Ok(Prune(PrunePolicy { never: false, after: table.after.get(), hold: table.hold.get() }))
+                let policy = PrunePolicy { never: false, after: table.after.get(), hold: table.hold.get() };
+                Ok(Prune { policy, is_leaving: table.leaving })
             }
         }
         deserializer.deserialize_any(Visitor)
@@ -276,7 +288,7 @@ impl JsonSchema for Prune {
 impl Default for PruneTable {
     fn default() -> Self {
         let policy = PrunePolicy::default();
-        Self { after: policy.after.into(), hold: policy.hold.into() }
+        Self { after: policy.after.into(), hold: policy.hold.into(), leaving: false }
     }
 }
 

@@ -143,7 +143,7 @@ fn added(name: &'static str) -> Op {
 /// Checks that each listed node is connected, and that no other managed node is.
 fn check_connections(world: &World) {
     let membership = &world.membership;
-    if membership.topologies.values().any(|topology| topology.is_local_leaving()) {
+    if membership.is_terminating() {
         return;
     }
     for topology in membership.topologies.values() {

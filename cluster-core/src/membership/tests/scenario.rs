@@ -49,6 +49,7 @@ pub(super) struct Scenario {
     connect: Connect,
     has_heartbeats: bool,
     has_detector: bool,
+    is_missing_leaving: bool,
     /// Nodes that send a heartbeat each second.
     heartbeats: String,
     begin: Instant,
@@ -77,6 +78,7 @@ impl Scenario {
             connect,
             has_heartbeats: false,
             has_detector: false,
+            is_missing_leaving: false,
             heartbeats: String::new(),
             begin,
             passed: Duration::ZERO,
@@ -101,6 +103,7 @@ impl Scenario {
             });
         }
         self.membership.add_topology(self.spec(2_000), self.now());
+        self.membership.set_missing_is_leaving(&topology(), self.is_missing_leaving, self.now());
     }
 
     /// Starts the connector and the strategy.
@@ -151,6 +154,17 @@ impl Scenario {
 
     pub(super) fn limit(&mut self, members_max: usize) {
         self.membership.change_topology(self.spec(members_max), self.now());
+    }
+
+    /// A reload sets `prune.leaving`.
+    pub(super) fn set_missing_is_leaving(&mut self, is_leaving: bool) {
+        self.is_missing_leaving = is_leaving;
+        self.membership.set_missing_is_leaving(&topology(), is_leaving, self.now());
+        self.follow();
+    }
+
+    pub(super) fn local_state(&self) -> &'static str {
+        self.membership.snapshot().members["me@h"].state.as_str()
     }
 
     /// A reload sets whether the topology uses the failure detector.

@@ -17,6 +17,8 @@ use crate::{
 
 const NONE: Connect = Connect::None;
 const NINE: &str = "a b c d e f g h i";
+/// A restart of the daemon, and a reload that changes the source.
+const INTERRUPTIONS: [fn(&mut Scenario); 2] = [Scenario::restart, |it| it.replace_strategy(false)];
 
 #[test]
 fn pods_terminate() {
@@ -49,6 +51,71 @@ fn a_node_disappears_from_the_answers() {
     cluster.check("a b c");
     cluster.crash("c");
     cluster.check("a b");
+}
+
+#[test]
+fn the_local_pod_terminates() {
+    let mut cluster = Scenario::with(NONE, "a");
+    for (list, state) in
+        [("a me", "up"), ("a me!", "leaving"), ("a me", "up"), ("me!", "leaving"), ("a", "leaving")]
+    {
+        cluster.list(list);
+        assert_eq!(cluster.local_state(), state, "{list}");
+    }
+    for interrupt in INTERRUPTIONS {
+        cluster.list("a me!");
+        interrupt(&mut cluster);
+        assert_eq!(cluster.local_state(), "leaving");
+        cluster.list("a me");
+        assert_eq!(cluster.local_state(), "up");
+    }
+}
+
+#[test]
+fn a_source_removes_a_node_before_it_stops() {
+    for connect in [NONE, Tcp] {
+        let mut cluster = Scenario::with(connect, "a b c");
+        cluster.set_missing_is_leaving(true);
+        cluster.list("a b");
+        cluster.check("a b c:leaving");
+        cluster.list("a b c");
+        cluster.check("a b c");
+        cluster.list("a b");
+        cluster.wait(9);
+        cluster.list("a b");
+        cluster.check("a b c:leaving");
+        cluster.wait(1);
+        cluster.check("a b");
+    }
+    for interrupt in INTERRUPTIONS {
+        let mut cluster = Scenario::with(NONE, "a b");
+        cluster.list("a b me");
+        cluster.list("a");
+        cluster.set_missing_is_leaving(true);
+        interrupt(&mut cluster);
+        cluster.check("a b:leaving");
+        cluster.list("a");
+        cluster.check("a");
+        assert_eq!(cluster.local_state(), "leaving");
+    }
+    let mut cluster = Scenario::with(NONE, "a");
+    cluster.set_missing_is_leaving(true);
+    for (list, state) in [("a", "up"), ("a me", "up"), ("a", "leaving"), ("a me", "up")] {
+        cluster.list(list);
+        assert_eq!(cluster.local_state(), state, "{list}");
+    }
+}
+
+#[test]
+fn such_a_source_loses_its_data() {
+    let mut cluster = Scenario::with(NONE, "a b c");
+    cluster.set_missing_is_leaving(true);
+    for list in ["a b c me", "", "a", "a b", "a b c me"] {
+        cluster.list(list);
+        cluster.wait(1);
+        cluster.check("a b c");
+        assert_eq!(cluster.local_state(), "up");
+    }
 }
 
 #[test]

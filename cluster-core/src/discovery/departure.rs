@@ -1,0 +1,45 @@
+//! Sources that remove a node from their lists before it stops, as Nomad does.
+
+use super::reported_node::{Absence, Parts, ReportedNode, Status};
+
+/// Decides whether a node that has disappeared from the lists is leaving. An empty list never has this effect: the
+/// source may have lost its data, and the nodes then return one by one.
+#[derive(Debug, Default)]
+pub(crate) struct Departures {
+    /// See [`Membership::set_missing_is_leaving`](crate::Membership::set_missing_is_leaving).
+    pub(crate) is_enabled: bool,
+    /// Parts whose last list contained the local node.
+    local_parts: Parts,
+    /// Whether the local node has disappeared from the last of them, while that list contained other nodes.
+    is_local_missing: bool,
+}
+
+impl Departures {
+    pub(super) fn is_leaving(&self, node: &ReportedNode) -> bool {
+        let Status::Unconfirmed { absence: Absence::Missing { others_since }, since } = node.status else {
+            return false;
+        };
+        self.is_enabled && !node.is_heartbeat && others_since == Some(since)
+    }
+
+    pub(super) fn is_local_leaving(&self) -> bool {
+        self.is_enabled && self.is_local_missing
+    }
+
+    /// Starts again, with the parts that count as having listed the local node.
+    pub(crate) fn reset(&mut self, local_parts: Parts) {
+        (self.local_parts, self.is_local_missing) = (local_parts, false);
+    }
+
+    pub(super) fn handle_local_listed(&mut self, part: usize) {
+        self.reset(self.local_parts | 1 << part);
+    }
+
+    /// Handles a complete list without the local node.
+    pub(super) fn handle_local_missing(&mut self, part: usize, is_empty: bool) {
+        if self.local_parts & (1 << part) != 0 {
+            self.local_parts &= !(1 << part);
+            self.is_local_missing = self.local_parts == 0 && !is_empty;
+        }
+    }
+}
