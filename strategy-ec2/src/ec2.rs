@@ -12,12 +12,14 @@ use serde::Deserialize;
 
 use crate::{
     api::Api,
-    lookup::{self, Attributes, Page, PagedList},
+    lookup::{self, Attributes, Condition, Item, Page, PagedList},
 };
 
 const CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 /// Filter for the tag that Auto Scaling adds to each instance of a group.
 const GROUP_FILTER: &str = "tag:aws:autoscaling:groupName";
+/// States in which the operating system of an instance shuts down.
+const STOPPING: [&str; 2] = ["shutting-down", "stopping"];
 
 /// Strategy `ec2`.
 pub struct Ec2;
@@ -97,7 +99,7 @@ impl Discover for Ec2 {
 
     async fn discover(&mut self, config: &Ec2Config, ctx: &Context) -> Result<View> {
         let apis = Api::in_regions("ec2", &config.regions, config.endpoint.as_deref(), &config.http).await?;
-        lookup::discover(config, &apis, &config.name, ctx).await
+        lookup::discover(std::slice::from_ref(config), &apis, &config.name, ctx).await
     }
 }
 
@@ -113,7 +115,7 @@ impl PagedList for Ec2Config {
         let instances =
             items(root, "reservationSet").flat_map(|reservation| items(reservation, "instancesSet"));
         Ok(Page {
-            items: instances.map(|instance| attributes(instance, self.address)).collect(),
+            items: instances.map(|instance| item(instance, self.address)).collect(),
             next_token: text(root, "nextToken").map(str::to_owned),
         })
     }
@@ -121,8 +123,8 @@ impl PagedList for Ec2Config {
 
 impl Ec2Config {
     fn request_body(&self, token: Option<&str>) -> String {
-        let running = vec!["running".to_owned()];
-        let mut filters = vec![("instance-state-name", &running)];
+        let states = ["running"].into_iter().chain(STOPPING).map(str::to_owned).collect();
+        let mut filters = vec![("instance-state-name", &states)];
         filters.extend(self.filters.iter().flatten().map(|(name, values)| (name.as_str(), values)));
         if !self.auto_scaling_groups.is_empty() {
             filters.push((GROUP_FILTER, &self.auto_scaling_groups));
@@ -145,7 +147,7 @@ impl Ec2Config {
     }
 }
 
-fn attributes(instance: Element<'_, '_>, address: InstanceAddress) -> Attributes {
+fn item(instance: Element<'_, '_>, address: InstanceAddress) -> Item {
     let ip = match address {
         InstanceAddress::Private => "privateIpAddress",
         InstanceAddress::Public => "ipAddress",
@@ -163,7 +165,10 @@ fn attributes(instance: Element<'_, '_>, address: InstanceAddress) -> Attributes
             attributes.insert(format!("tag.{key}"), text(tag, "value").unwrap_or_default().to_owned());
         }
     }
-    attributes
+    let state = instance.children().find(|child| child.has_tag_name("instanceState"));
+    let is_stopping =
+        state.and_then(|state| text(state, "name")).is_some_and(|name| STOPPING.contains(&name));
+    Item { attributes, condition: if is_stopping { Condition::Stopping } else { Condition::Ready } }
 }
 
 /// Returns the items of a list such as `<tagSet><item>…</item></tagSet>`.

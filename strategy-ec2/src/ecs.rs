@@ -13,7 +13,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     api::Api,
-    lookup::{self, Attributes, Page, PagedList},
+    lookup::{self, Attributes, Condition, Item, Page, PagedList},
 };
 
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
@@ -50,6 +50,12 @@ pub struct EcsConfig {
     http: HttpClient,
 }
 
+/// Tasks with one desired status. `ListTasks` cannot return several.
+struct TaskList<'a> {
+    config: &'a EcsConfig,
+    desired_status: &'static str,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ListTasksResponse {
@@ -75,6 +81,8 @@ struct Failure {
 struct Task {
     task_arn: String,
     last_status: String,
+    desired_status: Option<String>,
+    health_status: Option<String>,
     group: Option<String>,
     availability_zone: Option<String>,
     #[serde(default)]
@@ -123,23 +131,31 @@ impl Discover for Ecs {
 
     async fn discover(&mut self, config: &EcsConfig, ctx: &Context) -> Result<View> {
         let apis = Api::in_regions("ecs", &config.regions, config.endpoint.as_deref(), &config.http).await?;
-        lookup::discover(config, &apis, &config.name, ctx).await
+        // In this order, a task that begins to stop between two requests is not missed.
+        let lists = ["RUNNING", "STOPPED"].map(|desired_status| TaskList { config, desired_status });
+        lookup::discover(&lists, &apis, &config.name, ctx).await
     }
 }
 
-impl PagedList for EcsConfig {
+impl PagedList for TaskList<'_> {
     async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page> {
-        let listed = self.list_tasks(api, token).await?;
-        let tasks = self.describe_tasks(api, &listed.task_arns).await?;
-        let running = tasks.into_iter().filter(|task| task.last_status == "RUNNING");
-        Ok(Page { items: running.map(Task::into_attributes).collect(), next_token: listed.next_token })
+        let listed = self.config.list_tasks(api, self.desired_status, token).await?;
+        let tasks = self.config.describe_tasks(api, &listed.task_arns).await?;
+        let item =
+            |task: Task| Some(Item { condition: task.condition()?, attributes: task.into_attributes() });
+        Ok(Page { items: tasks.into_iter().filter_map(item).collect(), next_token: listed.next_token })
     }
 }
 
 impl EcsConfig {
-    async fn list_tasks(&self, api: &Api<'_>, token: Option<&str>) -> Result<ListTasksResponse> {
+    async fn list_tasks(
+        &self,
+        api: &Api<'_>,
+        status: &str,
+        token: Option<&str>,
+    ) -> Result<ListTasksResponse> {
         let mut request =
-            json!({ "cluster": self.cluster, "desiredStatus": "RUNNING", "maxResults": PAGE_TASKS_MAX });
+            json!({ "cluster": self.cluster, "desiredStatus": status, "maxResults": PAGE_TASKS_MAX });
         let optional = [
             ("serviceName", self.service.as_deref()),
             ("family", self.family.as_deref()),
@@ -170,6 +186,18 @@ impl EcsConfig {
 }
 
 impl Task {
+    /// Returns the condition while the containers run. See the
+    /// [lifecycle](https://docs.aws.amazon.com/AmazonECS/latest/developerguide/task-lifecycle-explanation.html).
+    fn condition(&self) -> Option<Condition> {
+        match (self.last_status.as_str(), self.desired_status.as_deref(), self.health_status.as_deref()) {
+            ("DEACTIVATING" | "STOPPING", ..) | ("RUNNING", Some("STOPPED"), _) => Some(Condition::Stopping),
+            ("RUNNING", _, Some("UNHEALTHY")) => Some(Condition::Unhealthy),
+            // A task without a health check is always `UNKNOWN`.
+            ("RUNNING", ..) => Some(Condition::Ready),
+            _ => None,
+        }
+    }
+
     fn into_attributes(self) -> Attributes {
         let mut details = self.attachments.into_iter().flat_map(|attachment| attachment.details);
         let ip = details.find(|detail| detail.key == "privateIPv4Address").and_then(|detail| detail.value);

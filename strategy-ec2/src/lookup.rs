@@ -12,9 +12,23 @@ const PAGES_MAX: usize = 1_000;
 /// Attributes of an instance or a task. `id` identifies the instance or task, and `ip` is its address.
 pub(crate) type Attributes = BTreeMap<String, String>;
 
+/// Instance or task.
+pub(crate) struct Item {
+    pub(crate) attributes: Attributes,
+    pub(crate) condition: Condition,
+}
+
+/// Health of an instance or a task, according to AWS.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Ready,
+    Unhealthy,
+    Stopping,
+}
+
 /// Part of the instances or tasks of a region.
 pub(crate) struct Page {
-    pub(crate) items: Vec<Attributes>,
+    pub(crate) items: Vec<Item>,
     pub(crate) next_token: Option<String>,
 }
 
@@ -30,7 +44,7 @@ pub(crate) fn default_polling_interval() -> ConfigDuration {
 
 /// Returns the nodes of all regions. If a page fails, the result is partial, so that no node is removed.
 pub(crate) async fn discover(
-    list: &impl PagedList,
+    lists: &[impl PagedList],
     apis: &[Api<'_>],
     template: &NameTemplate<impl Placeholders>,
     ctx: &Context,
@@ -38,16 +52,19 @@ pub(crate) async fn discover(
     let mut items = Vec::new();
     let mut first_error = None;
     for api in apis {
-        if let Err(err) = add_pages(list, api, &mut items).await {
-            first_error.get_or_insert(err.context(format!("region {}", api.region)));
+        for list in lists {
+            if let Err(err) = add_pages(list, api, &mut items).await {
+                first_error.get_or_insert(err.context(format!("region {}", api.region)));
+                break;
+            }
         }
     }
-    let nodes = items.iter().filter_map(|attributes| node(attributes, template, ctx)).collect();
+    let nodes = items.iter().filter_map(|item| node(item, template, ctx)).collect();
     ctx.view_unless_failed(nodes, first_error)
 }
 
 /// Adds the items of each page, up to the first page that fails.
-async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Attributes>) -> Result<()> {
+async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Item>) -> Result<()> {
     let mut token = None;
     for _ in 0..PAGES_MAX {
         let page = list.page(api, token.as_deref()).await?;
@@ -61,9 +78,16 @@ async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Attribu
 }
 
 /// Returns the node of an instance or a task. If no name can be formed, the topology shows the reason.
-fn node(attributes: &Attributes, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Option<Node> {
+fn node(item: &Item, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Option<Node> {
+    let Item { attributes, condition } = item;
     let mut node = match template.name(attributes) {
-        Ok(name) => Node::new(name),
+        Ok(name) => match condition {
+            Condition::Ready => Node::new(name),
+            Condition::Unhealthy => Node::new(name).with_not_ready(),
+            Condition::Stopping => Node::new(name).with_leaving(),
+        },
+        // It has already lost its address.
+        Err(_) if *condition == Condition::Stopping => return None,
         Err(err) => {
             ctx.healthy_with_note(format!("{}: {err}", attributes.get("id")?));
             return None;

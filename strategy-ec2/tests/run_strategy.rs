@@ -53,7 +53,15 @@ fn shown(report: &Report) -> Value {
     let Report::Reset(view) = report else { panic!("expected a list") };
     let node = |node: cluster_sdk::Node| {
         let address = node.addresses().next().map(str::to_owned);
-        (node.name().to_string(), json!({ "address": address, "attributes": node.attribute_map() }))
+        let state = match (node.is_leaving(), node.is_ready()) {
+            (true, _) => "Leaving",
+            (false, true) => "Ready",
+            (false, false) => "NotReady",
+        };
+        (
+            node.name().to_string(),
+            json!({ "address": address, "attributes": node.attribute_map(), "state": state }),
+        )
     };
     let nodes: serde_json::Map<String, Value> =
         view.nodes.iter().map(|record| node(record.to_node().expect("the node must be valid"))).collect();

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::{
     cloud::{Cloud, texts},
-    server::Server,
+    server::{Reply, Server},
     strategy_process::{KEYS, StrategyProcess, config_errors},
 };
 
@@ -146,4 +146,31 @@ fn invalid_configs_are_rejected_with_suggestions() {
     }
     let message = config_errors(&json!({ "name": "shop@{ip}" }));
     assert!(message.contains("is required without auto_scaling_groups"), "{message}");
+}
+
+/// In moto, an instance stops immediately. The states are those of the API reference of EC2.
+#[test]
+fn an_instance_that_shuts_down_is_leaving() {
+    let ec2 = Server::start(|request| {
+        let states = (1..).map_while(|number| request.value(&format!("Filter.1.Value.{number}")));
+        let instances: Vec<_> = states
+            .map(|state| {
+                format!(
+                    "<item><instanceId>{state}</instanceId><instanceState><name>{state}</name></instanceState>\
+                     <privateIpAddress>10.0.0.1</privateIpAddress></item>"
+                )
+            })
+            .collect();
+        let set = format!(
+            "<reservationSet><item><instancesSet>{}</instancesSet></item></reservationSet>",
+            instances.concat()
+        );
+        Reply::new(200, format!("<DescribeInstancesResponse>{set}</DescribeInstancesResponse>"))
+    });
+    let config =
+        json!({ "filters": {}, "name": "{id}@{ip}", "regions": ["eu-west-1"], "endpoint": ec2.url() });
+    let view = StrategyProcess::start(&config, &KEYS).view();
+    let states: Vec<_> = view.nodes.values().map(|node| node["state"].as_str().unwrap()).collect();
+    assert_eq!(view.names(), ["running@10.0.0.1", "shutting-down@10.0.0.1", "stopping@10.0.0.1"]);
+    assert_eq!(states, ["Ready", "Leaving", "Leaving"]);
 }

@@ -56,7 +56,9 @@ fn reads_the_pages_of_a_service_and_reports_failed_tasks() {
                 (Some("task/a"), _) => json!({ "tasks": [task("a", "RUNNING"), task("b", "PENDING")] }),
                 (Some("task/c"), _) => json!({ "tasks": [task("c", "RUNNING")] }),
                 (Some(arn), _) => json!({ "tasks": [], "failures": [{ "arn": arn, "reason": failure }] }),
-                _ if body["serviceName"] != "shop" => json!({ "taskArns": [] }),
+                _ if body["serviceName"] != "shop" || body["desiredStatus"] != "RUNNING" => {
+                    json!({ "taskArns": [] })
+                }
                 (None, None) => json!({ "taskArns": ["task/a", "task/b"], "nextToken": "second" }),
                 (None, Some("second")) => json!({ "taskArns": ["task/c"], "nextToken": "third" }),
                 (None, Some(_)) => json!({ "taskArns": ["task/d"] }),
@@ -65,6 +67,40 @@ fn reads_the_pages_of_a_service_and_reports_failed_tasks() {
         });
         let view = start("eu-west-1", &ecs.url(), "service").view();
         assert_eq!((view.names(), view.is_complete), (vec!["a@10.0.0.1", "c@10.0.0.1"], is_complete));
+    }
+}
+
+/// In moto, a task has no health, and stops immediately. The states are those of the API reference of ECS.
+#[test]
+fn an_unhealthy_task_is_not_ready_and_a_stopping_one_is_leaving() {
+    const TASKS: [(&str, &str, &str, Option<&str>); 9] = [
+        ("RUNNING", "RUNNING", "HEALTHY", Some("Ready")),
+        ("RUNNING", "RUNNING", "UNKNOWN", Some("Ready")),
+        ("RUNNING", "RUNNING", "UNHEALTHY", Some("NotReady")),
+        ("RUNNING", "ACTIVATING", "UNKNOWN", None),
+        ("STOPPED", "RUNNING", "HEALTHY", Some("Leaving")),
+        ("STOPPED", "DEACTIVATING", "UNHEALTHY", Some("Leaving")),
+        ("STOPPED", "STOPPING", "HEALTHY", Some("Leaving")),
+        ("STOPPED", "DEPROVISIONING", "UNKNOWN", None),
+        ("STOPPED", "STOPPED", "UNKNOWN", None),
+    ];
+    let ecs = Server::start(|request| {
+        let body: Value = serde_json::from_str(&request.body).unwrap();
+        let (mut arns, mut tasks) = (Vec::new(), Vec::new());
+        for (id, (desired, last, health, _)) in TASKS.into_iter().enumerate() {
+            let mut task = task(&format!("t{id}"), last);
+            (task["desiredStatus"], task["healthStatus"]) = (desired.into(), health.into());
+            arns.extend((body["desiredStatus"] == desired).then(|| task["taskArn"].clone()));
+            tasks.extend(
+                body["tasks"].as_array().is_some_and(|arns| arns.contains(&task["taskArn"])).then_some(task),
+            );
+        }
+        Reply::new(200, json!({ "taskArns": arns, "tasks": tasks }).to_string())
+    });
+    let view = start("eu-west-1", &ecs.url(), "service").view();
+    for (id, task) in TASKS.into_iter().enumerate() {
+        let state = view.nodes.get(&format!("t{id}@10.0.0.1")).and_then(|node| node["state"].as_str());
+        assert_eq!(state, task.3, "{task:?}");
     }
 }
 
