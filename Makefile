@@ -15,7 +15,7 @@ PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
-REAL_SERVERS := $(abspath $(TARGET))/real/servers/bin:$(abspath $(TARGET))/real/nginx/bin
+REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx))
 # Extension of plugin files.
 SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
 # The shell does not expand `PREFIX=~/opt` in all cases.
@@ -81,7 +81,7 @@ test-long: setup-test-all ## Run tests that take long, or need servers, a browse
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
-test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, proxies, OTP 29 and Gleam. Needs micromamba
+test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, PostgreSQL 18, proxies, OTP 29 and Gleam. Needs micromamba
 	scripts/setup-tests.sh real
 	scripts/setup-tests.sh workflows
 	$(CARGO) fetch --locked

@@ -95,6 +95,7 @@ real)
     # conda-forge has neither of these.
     { has haproxy && has dnsmasq; } || unpack haproxy dnsmasq-base
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
+    conda_environment postgres postgresql=18.6
     ;;
 # The linker, the static glibc and the emulator of `make dist`, for the architecture in ARCH.
 linker)

@@ -4,6 +4,10 @@
 mod connection_strings;
 #[path = "postgres/etcd.rs"]
 mod etcd;
+#[path = "postgres/primaries.rs"]
+mod primaries;
+#[path = "postgres/recipe.rs"]
+mod recipe;
 #[path = "postgres/redis.rs"]
 mod redis;
 // The tests of the crate use the same server.
@@ -18,10 +22,11 @@ use std::{fs, net::TcpListener, thread, time::Duration};
 use test_support::{now, wait_until};
 
 use self::server::Postgres;
-use crate::host::{Host, Launch, POSTGRES, Plugins, cluster_host};
+use crate::host::{Host, Launch, POSTGRES, Plugins, cluster_host, outcome};
 
 /// Seconds of an outage, after which a node without heartbeats would be down.
 const OUTAGE: u64 = 10;
+const LAYOUT: &str = "SELECT obj_description('cluster_nodes'::regclass)";
 
 /// Server in which nodes meet.
 trait Store {
@@ -140,6 +145,14 @@ fn long_outages<S: Store>(start_server: fn() -> S, plugin: &str) {
 fn start_observer(plugins: &Plugins, config: &str) -> Host {
     let config = format!("[topologies.t]\nconnect = \"none\"\n{config}\n");
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
+}
+
+/// Returns the exit code and the output of `doctor` for the configuration of a daemon.
+fn doctor(host: &Host, plugins: &Plugins) -> (Option<i32>, String) {
+    let (file, plugins) = (host.config_file(), plugins.path().display());
+    let (code, out, errors) =
+        outcome(&host.cli(&format!("doctor --config {} --plugins {plugins}", file.display())));
+    (code, out + &errors)
 }
 
 /// Waits until a host has had the time to detect a silent node.
@@ -324,6 +337,7 @@ fn the_page_has_the_table_and_its_rights() {
     let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &config, 2);
     cluster.wait_for_counter("heartbeats", 3);
     cluster.hosts[0].wait_health("t", "running", &[]);
+    assert_eq!(server.run(LAYOUT), "cluster-host layout 2");
 }
 
 #[test]

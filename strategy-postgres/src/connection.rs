@@ -2,33 +2,24 @@
 
 use std::{collections::BTreeMap, future::poll_fn, time::Duration};
 
-use cluster_sdk::{NodeName, Reason, Result, tls::rustls::ClientConfig};
-use futures_util::{StreamExt as _, future::join3, stream::FuturesUnordered};
-use tokio::{
-    sync::watch,
-    task::spawn_local,
-    time::{Instant, timeout},
-};
+use cluster_sdk::{Check, NodeName, Reason, Result};
+use futures_util::future::join3;
+use tokio::{sync::watch, task::spawn_local, time::Instant};
 use tokio_postgres::{
-    AsyncMessage, Client, Error, Notification, Row, Socket, config,
-    tls::MakeTlsConnect,
+    AsyncMessage, Client, Error, Notification, Row,
     types::{ToSql, Type},
 };
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::{
     error,
-    options::SslMode,
     settings::{Server, Settings},
-    tls::client_config,
+    tls::{self, Session},
 };
 
 /// Time after which a node of `libcluster_postgres` is gone: three of its heartbeats.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(15);
 /// Maximum number of nodes of `libcluster_postgres`.
 const HEARTBEATS_MAX: usize = 10_000;
-/// Time after which the next host is tried, while the attempts with earlier hosts continue.
-const NEXT_HOST_AFTER: Duration = Duration::from_secs(1);
 
 /// Begins a transaction that the settings of the server, the database and the role do not change. `SET LOCAL`
 /// does not reach other clients of PgBouncer.
@@ -47,12 +38,13 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL search_path = pg_catalog";
 
 pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
-type Driver = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
     client: Client,
     received: watch::Receiver<Received>,
+    /// Warning that the connection has no TLS, although `sslmode` prefers it.
+    pub(crate) fallback: Option<Check>,
 }
 
 /// Messages that the server has sent without a request.
@@ -67,6 +59,7 @@ struct Received {
 }
 
 /// Channels on which notifications arrive. It has no `Debug`, because the name for heartbeats is a secret.
+#[derive(Clone)]
 pub(crate) struct Channels {
     /// Channel for changes of the table. The payload is the name of the cluster.
     pub(crate) changes: String,
@@ -76,13 +69,17 @@ pub(crate) struct Channels {
 }
 
 impl Connection {
-    pub(crate) async fn open(settings: &Settings, channels: Channels) -> Result<Self> {
-        let (client, mut connection) = connect_any(settings).await?;
+    pub(crate) async fn open(
+        server: &Server,
+        settings: &Settings,
+        channels: Channels,
+    ) -> Result<Self, Reason> {
+        let Session { client, mut driver, fallback } = tls::connect(server, settings).await?;
         let (sender, received) = watch::channel(Received::default());
         spawn_local(async move {
             loop {
                 let message = tokio::select! {
-                    message = poll_fn(|cx| connection.poll_message(cx)) => message,
+                    message = poll_fn(|cx| driver.poll_message(cx)) => message,
                     () = sender.closed() => return,
                 };
                 let end = match message {
@@ -97,7 +94,7 @@ impl Connection {
                 return sender.send_modify(|received| received.end = Some(end));
             }
         });
-        Ok(Self { client, received })
+        Ok(Self { client, received, fallback })
     }
 
     /// Runs one statement in its own transaction, in one round trip.
@@ -163,50 +160,4 @@ impl Received {
         }
         !is_known
     }
-}
-
-/// Connects to the first host that accepts. A frozen host delays the next one only briefly.
-async fn connect_any(settings: &Settings) -> Result<(Client, Driver)> {
-    let tls = client_config(settings)?;
-    let (mut servers, mut attempts, mut reasons) =
-        (settings.servers.iter(), FuturesUnordered::new(), Vec::new());
-    loop {
-        attempts.extend(servers.next().map(|server| Box::pin(connect(server, settings.mode, &tls))));
-        match timeout(NEXT_HOST_AFTER, attempts.next()).await {
-            Ok(Some(Ok(connected))) => return Ok(connected),
-            Ok(Some(Err(failures))) => reasons.extend(failures),
-            Ok(None) => return Err(Reason::join(reasons).unwrap_or_else(|| "url has no host".into()).into()),
-            Err(_still_connecting) => {}
-        }
-    }
-}
-
-/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no
-/// TLS.
-async fn connect(
-    server: &Server,
-    mode: SslMode,
-    tls: &ClientConfig,
-) -> Result<(Client, Driver), Vec<Reason>> {
-    use config::SslMode::{Disable, Prefer, Require};
-    let attempts: &[_] = match mode {
-        _ if server.is_socket => &[(Disable, "")],
-        SslMode::Disable => &[(Disable, "")],
-        SslMode::Allow => &[(Disable, ""), (Require, " with TLS")],
-        SslMode::Prefer => &[(Prefer, ""), (Disable, " without TLS")],
-        SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull => &[(Require, "")],
-    };
-    let mut reasons = Vec::new();
-    for (negotiation, how) in attempts {
-        let mut config = server.config.clone();
-        let err = match config.ssl_mode(*negotiation).connect(MakeRustlsConnect::new(tls.clone())).await {
-            Ok(connected) => return Ok(connected),
-            Err(err) => err,
-        };
-        reasons.push(error::reason(&format!("connecting to PostgreSQL at {}{how}", server.name), &err));
-        if !error::depends_on_tls(&err) {
-            break;
-        }
-    }
-    Err(reasons)
 }

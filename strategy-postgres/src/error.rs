@@ -4,7 +4,10 @@ use std::{error::Error as _, iter};
 
 use cluster_sdk::{
     Reason,
-    tls::{self, rustls},
+    tls::{
+        self,
+        rustls::{self, AlertDescription, CertificateError},
+    },
 };
 use tokio_postgres::error::{Error, SqlState};
 
@@ -24,11 +27,25 @@ pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
     }
 }
 
-/// Whether the server may accept the connection with TLS if it was without, or the reverse.
+/// Whether libpq would make a second attempt: with TLS if the first one was without, or the reverse.
 pub(crate) fn depends_on_tls(err: &Error) -> bool {
     // PostgreSQL reports the first code if no line of pg_hba.conf matches, and PgBouncer the second.
     let codes = [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION];
-    err.code().is_some_and(|code| codes.contains(code)) || tls_error(err).is_some()
+    err.code().is_some_and(|code| codes.contains(code))
+        || tls_error(err).is_some_and(|err| !lacks_algorithm(err))
+}
+
+/// Whether rustls and the server have no algorithm in common. OpenSSL has many more.
+fn lacks_algorithm(err: &rustls::Error) -> bool {
+    matches!(
+        err,
+        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)
+            | rustls::Error::PeerIncompatible(_)
+            | rustls::Error::InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                    | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+            )
+    )
 }
 
 fn help(err: &Error) -> Option<&'static str> {
@@ -53,7 +70,7 @@ fn help(err: &Error) -> Option<&'static str> {
 
 /// Returns the error of rustls among the causes. It is inside an [`io::Error`](std::io::Error), whose
 /// `source` skips it.
-fn tls_error(err: &Error) -> Option<&rustls::Error> {
+pub(crate) fn tls_error(err: &Error) -> Option<&rustls::Error> {
     iter::successors(err.source(), |&cause| cause.source()).find_map(|cause| {
         let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
         inner.and_then(|inner| inner.downcast_ref()).or_else(|| cause.downcast_ref())

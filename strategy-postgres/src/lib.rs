@@ -2,24 +2,28 @@
 //!
 //! The SDK decides when to write and to read: see [`cluster_sdk::Registry`]. `store` keeps the entries that
 //! were read, so that each list reads only the changes. `table` has the SQL, and `connection` the connection
-//! and its notifications.
+//! and its notifications. `hosts` selects one of several hosts, by the rules in `timeline`.
 //!
 //! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds
-//! the environment and the options, and `tls` selects the checks for the certificate of the server.
+//! the environment and the options, and `tls` selects the checks for the certificate of the server. If TLS
+//! fails, `algorithms` finds out whether the server needs an algorithm that is not supported.
 //!
 //! All statements work in the transaction mode of PgBouncer: none is prepared, and none needs a state of the
 //! session. Only notifications need a session. If they do not arrive, the strategy reads the changes every
 //! second.
 
+mod algorithms;
 mod connection;
 mod connection_string;
 mod error;
+mod hosts;
 mod options;
 mod password_file;
 mod platform;
 mod settings;
 mod store;
 mod table;
+mod timeline;
 mod tls;
 
 pub use options::{PostgresConfig, SslMode};

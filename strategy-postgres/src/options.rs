@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster_sdk::{ConfigDuration, ConfigError, Secret, schemars::JsonSchema, serde::Deserialize};
 
-use crate::table::TableName;
+use crate::{table::TableName, timeline::History};
 
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +18,8 @@ const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub struct PostgresConfig {
     /// Connection string, for example `"postgres://app@db.internal/app"`, `{ env = "DATABASE_URL" }` or
     /// `{ file = PATH }`. It has the syntax of `psql` or Ecto, and the variables `PG*` supply missing
-    /// parameters. If it names several hosts, the strategy uses the first one that accepts writes. Required.
+    /// parameters. If it names several hosts, the strategy uses the first one that accepts writes, unless
+    /// another one was promoted later. Required.
     pub url: Secret,
     /// Password: a string, `{ file = PATH }` or `{ env = NAME }`. Default: the password in `url`,
     /// `PGPASSWORD`, or `~/.pgpass`. A file is read for each connection.
@@ -49,6 +50,9 @@ pub struct PostgresConfig {
     /// default there is the cookie of the nodes, with `_` in place of characters that are not letters or
     /// digits. So it is a secret: a string, `{ file = PATH }` or `{ env = NAME }`.
     pub channel_name: Option<Secret>,
+    /// No option: the config is the only value of a registry that outlasts a connection.
+    #[serde(skip)]
+    pub(crate) history: History,
 }
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.
@@ -60,7 +64,7 @@ pub enum SslMode {
     Disable,
     /// TLS only if the server requires it.
     Allow,
-    /// TLS if the server accepts it.
+    /// TLS if the server accepts it. Otherwise, the topology shows a note.
     Prefer,
     /// TLS. The certificate is verified only if `ca_file` is set.
     Require,

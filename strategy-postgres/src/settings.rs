@@ -1,5 +1,5 @@
 //! Meaning of the parameters of a connection:
-//! <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
+//! <https://www.postgresql.org/docs/18/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
 //!
 //! The options of the strategy have priority over `url`, and `url` over the environment.
 
@@ -11,7 +11,7 @@ use cluster_sdk::{
     serde_json,
     tls::TlsOptions,
 };
-use tokio_postgres::config::{ChannelBinding, Config, TargetSessionAttrs};
+use tokio_postgres::config::{ChannelBinding, Config};
 
 use crate::{
     connection_string::{self, Parameters},
@@ -32,7 +32,7 @@ enum Values {
 
 /// Parameters that take effect or restrict a connection: the keyword, its environment variable, and its
 /// values.
-const PARAMETERS: [(&str, &str, Values); 35] = [
+const PARAMETERS: [(&str, &str, Values); 36] = [
     ("host", "PGHOST", Values::Any),
     ("hostaddr", "PGHOSTADDR", Values::Any),
     ("port", "PGPORT", Values::Any),
@@ -71,13 +71,14 @@ const PARAMETERS: [(&str, &str, Values); 35] = [
     ("require_auth", "PGREQUIREAUTH", Values::Only(&[])),
     ("service", "PGSERVICE", Values::Only(&[])),
     ("min_protocol_version", "PGMINPROTOCOLVERSION", Values::Only(&["3.0"])),
+    ("max_protocol_version", "PGMAXPROTOCOLVERSION", Values::Only(&["3.0", "3.2", "latest"])),
     ("sslcompression", "", Values::Only(&["0", "1"])),
     // Prisma. The option `table` sets the schema.
     ("schema", "", Values::Only(&["public"])),
 ];
 
-/// Parameters without effect. They tune the pool or the time limits of an application that shares the string.
-const WITHOUT_EFFECT: [&str; 24] = [
+/// Parameters without effect. They tune an application that shares the string, or give it further ways to log in.
+const WITHOUT_EFFECT: [&str; 31] = [
     // libpq
     "connect_timeout",
     "client_encoding",
@@ -89,6 +90,13 @@ const WITHOUT_EFFECT: [&str; 24] = [
     "krbsrvname",
     "gsslib",
     "gssdelegation",
+    "oauth_issuer",
+    "oauth_client_id",
+    "oauth_client_secret",
+    "oauth_scope",
+    "scram_client_key",
+    "scram_server_key",
+    "sslkeylogfile",
     // Ecto
     "pool_size",
     "pool_count",
@@ -110,6 +118,8 @@ const WITHOUT_EFFECT: [&str; 24] = [
 /// Settings for one connection. They have no `Debug`, because they contain a password.
 pub(crate) struct Settings {
     pub(crate) servers: Vec<Server>,
+    /// Whether a host that refuses writes is skipped.
+    pub(crate) needs_primary: bool,
     pub(crate) mode: SslMode,
     pub(crate) tls: TlsOptions,
     /// Whether the handshake contains the name of the host.
@@ -123,7 +133,7 @@ pub(crate) struct Server {
     pub(crate) name: String,
     pub(crate) is_socket: bool,
     pub(crate) config: Config,
-    port: u16,
+    pub(crate) port: u16,
 }
 
 impl Settings {
@@ -146,8 +156,11 @@ impl Settings {
         let client_key =
             options.client_key.clone().or_else(|| file(&all, "sslkey", ".postgresql/postgresql.key"));
         ensure!(client_cert.is_none() || client_key.is_some(), "sslcert requires sslkey");
+        let servers = servers(&all)?;
         Ok(Self {
-            servers: servers(&all)?,
+            needs_primary: servers.len() > 1
+                || value(&all, "target_session_attrs").is_some_and(|it| it != "any"),
+            servers,
             mode,
             tls: TlsOptions { ca_file, client_cert, client_key },
             has_sni: value(&all, "sslsni") != Some("0"),
@@ -155,8 +168,16 @@ impl Settings {
         })
     }
 
+    /// Returns the settings with the current content of `url` and of the passwords.
+    pub(crate) fn read(options: &PostgresConfig) -> Result<Self> {
+        let url = options.url.reveal().context("reading url")?;
+        let mut settings = Self::new(options, &url).context("url")?;
+        settings.read_passwords(options.password.as_ref())?;
+        Ok(settings)
+    }
+
     /// Reads the option `password`. Without any other password, it reads the password file.
-    pub(crate) fn read_passwords(&mut self, option: Option<&Secret>) -> Result<()> {
+    fn read_passwords(&mut self, option: Option<&Secret>) -> Result<()> {
         let option = option.map(Secret::reveal).transpose().context("reading password")?;
         for Server { name, config, port, .. } in &mut self.servers {
             let mut password = option.clone();
@@ -250,7 +271,7 @@ fn servers(all: &Parameters) -> Result<Vec<Server>> {
         "hostaddr needs one value for each host"
     );
     ensure!([0, 1, count].contains(&ports.len()), "port needs one value, or one for each host");
-    let common = common_config(all, count)?;
+    let common = common_config(all)?;
     let server = |index: usize| {
         let [host, address] =
             [&hosts, &addresses].map(|list| list.get(index).copied().filter(|text| !text.is_empty()));
@@ -280,8 +301,8 @@ fn servers(all: &Parameters) -> Result<Vec<Server>> {
     (0..count).map(server).collect()
 }
 
-/// Returns the settings that are the same for all of `hosts` hosts.
-fn common_config(all: &Parameters, hosts: usize) -> Result<Config> {
+/// Returns the settings that are the same for all hosts.
+fn common_config(all: &Parameters) -> Result<Config> {
     let mut config = Config::new();
     let user = value(all, "user").map(str::to_owned).or_else(|| whoami::username().ok());
     config.user(user.context("user is not set, and the user of the process has no name")?);
@@ -301,9 +322,6 @@ fn common_config(all: &Parameters, hosts: usize) -> Result<Config> {
         Some("require") => ChannelBinding::Require,
         _ => ChannelBinding::Prefer,
     });
-    if hosts > 1 || value(all, "target_session_attrs").is_some_and(|kind| kind != "any") {
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-    }
     Ok(config)
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    ConfigError, LocalNode, NODE_ENTRIES_MAX, Node, Reason, Registry, Result, Secret,
+    Check, ConfigError, LocalNode, NODE_ENTRIES_MAX, Node, Reason, Registry, Result, Secret,
     anyhow::{Context as _, bail},
     serde_json,
 };
@@ -21,6 +21,7 @@ use tokio_postgres::{
 use crate::{
     connection::{Channels, Connection, Parameter},
     error,
+    hosts::Hosts,
     options::PostgresConfig,
     settings::Settings,
     table::{IDENTIFIER_BYTES_MAX, TableName},
@@ -36,6 +37,7 @@ const SWEEPS_PER_INTERVAL: f64 = 8.0;
 #[derive(Debug)]
 pub struct Postgres {
     connection: Connection,
+    hosts: Hosts,
     table: TableName,
     cluster: String,
     /// Channel of `libcluster_postgres`.
@@ -86,9 +88,6 @@ impl Registry for Postgres {
 
     async fn connect(config: &PostgresConfig, cluster: &str) -> Result<Self> {
         let cluster = config.cluster.as_deref().unwrap_or(cluster);
-        let url = config.url.reveal().context("reading url")?;
-        let mut settings = Settings::new(config, &url).context("url")?;
-        settings.read_passwords(config.password.as_ref())?;
         let table = config.table.clone();
         let mut channel =
             config.channel_name.as_ref().map(Secret::reveal).transpose().context("reading channel_name")?;
@@ -101,7 +100,7 @@ impl Registry for Postgres {
         let names =
             [Some(changes.clone()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
         let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
-        let connection = Connection::open(&settings, channels).await?;
+        let (hosts, connection) = Hosts::connect(config, &channels).await?;
         let mut is_notified = true;
         for name in names.iter().flatten() {
             // A standby server refuses to listen.
@@ -115,6 +114,7 @@ impl Registry for Postgres {
         }
         Ok(Self {
             connection,
+            hosts,
             table,
             cluster: cluster.to_owned(),
             channel: channel.map(Secret::inline),
@@ -162,8 +162,7 @@ impl Registry for Postgres {
             }
             result => result,
         };
-        let rows =
-            rows.map_err(|err| error::reason(&format!("writing to the table {}", self.table), &err))?;
+        let rows = self.explained(&format!("writing to the table {}", self.table), rows).await?;
         if let Some(channel) = self.channel.as_ref().filter(|_| state == "up") {
             let parameters: [Parameter<'_>; 2] = [(&channel.reveal()?, Type::TEXT), (&name, Type::TEXT)];
             let notified = connection.query("SELECT pg_notify($1, $2)::text", &parameters).await;
@@ -182,6 +181,7 @@ impl Registry for Postgres {
     }
 
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
+        self.hosts.review(&self.connection).await?;
         // Only heartbeats mark expired entries, and there may be no other node that sends heartbeats.
         let is_complete = self.partial_lists == 0 || !self.has_announced;
         let changes = self.connection.changes();
@@ -194,7 +194,7 @@ impl Registry for Postgres {
         let rows = match self.connection.query(&self.table.list(), &parameters).await {
             // The first node that announces itself creates the table.
             Err(err) if is_missing(&err) => Vec::new(),
-            result => result.map_err(|err| error::reason(&reading, &err))?,
+            result => self.explained(&reading, result).await?,
         };
         self.listed_at = Instant::now();
         let (expects_notification, has_overdue) =
@@ -229,9 +229,25 @@ impl Registry for Postgres {
             result = self.connection.changed() => result,
         }
     }
+
+    fn checks(&self) -> Vec<Check> {
+        self.hosts.checks().into_iter().chain(self.connection.fallback.clone()).collect()
+    }
 }
 
 impl Postgres {
+    /// Adds the cause and the fix to the error of a statement. A missing column is one of another layout.
+    async fn explained(&self, doing: &str, result: Result<Vec<Row>, Error>) -> Result<Vec<Row>, Reason> {
+        if result.as_ref().is_err_and(|err| err.code() == Some(&SqlState::UNDEFINED_COLUMN))
+            && let Ok([row]) = self.connection.query(&self.table.layout(), &[]).await.as_deref()
+            && let (Ok(comment), Ok(columns)) = (row.try_get("comment"), row.try_get::<_, Vec<_>>("columns"))
+            && let Some(reason) = self.table.layout_error(comment, &columns)
+        {
+            return Err(reason);
+        }
+        result.map_err(|err| error::reason(doing, &err))
+    }
+
     /// Applies the rows of a list. Returns whether a notification must have arrived for one of them, and
     /// whether one is overdue: it has expired, and no node has marked it yet.
     fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {

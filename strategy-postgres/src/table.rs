@@ -2,8 +2,21 @@
 
 use std::{fmt, str::FromStr};
 
+use cluster_sdk::Reason;
+
 /// Maximum length of an identifier of PostgreSQL.
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
+
+/// The comment of the table is this text, and the version of its layout.
+const LAYOUT_PREFIX: &str = "cluster-host layout ";
+/// Version of the layout. A later one may only add columns that have a default or allow null, so that older
+/// daemons keep running during a rollout.
+const LAYOUT: u32 = 2;
+/// Columns of layout 1, which has no comment.
+const FIRST_COLUMNS: [&str; 8] =
+    ["cluster", "name", "incarnation", "addresses", "attributes", "state", "changed_at", "expires_at"];
+/// Columns of later layouts: the version that added each, its name, and its type.
+const ADDED_COLUMNS: [(u32, &str, &str); 1] = [(2, "failure", "text")];
 
 /// Name of the table, optionally with its schema: lower case letters, digits and `_`. The default schema is
 /// `public`, whatever the `search_path` of a role is: otherwise, nodes with different roles could use
@@ -61,6 +74,7 @@ impl TableName {
                  PRIMARY KEY (cluster, name)
              ) WITH (fillfactor = 50);
              CREATE INDEX ON {table} (cluster, changed_at);
+             COMMENT ON TABLE {table} IS '{LAYOUT_PREFIX}{LAYOUT}';
              FOR granted IN
                  SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role
                  FROM pg_class, aclexplode(relacl)
@@ -72,6 +86,42 @@ impl TableName {
              EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation THEN NULL;
              END $$"
         )
+    }
+
+    /// Returns the comment of the table, and the names of its columns.
+    pub(crate) fn layout(&self) -> String {
+        let table = self.quoted();
+        format!(
+            "SELECT obj_description('{table}'::regclass, 'pg_class') AS comment, array_agg(attname::text) AS columns
+             FROM pg_attribute WHERE attrelid = '{table}'::regclass AND NOT attisdropped"
+        )
+    }
+
+    /// Returns why a table with this comment and these columns cannot be used, with the fix.
+    pub(crate) fn layout_error(&self, comment: Option<&str>, columns: &[&str]) -> Option<Reason> {
+        let lacks = |name: &&str| !columns.contains(name);
+        let first: Vec<_> = FIRST_COLUMNS.into_iter().filter(lacks).collect();
+        let added: Vec<_> = ADDED_COLUMNS.into_iter().filter(|(_, name, _)| lacks(name)).collect();
+        let version = comment.and_then(|it| it.strip_prefix(LAYOUT_PREFIX)?.parse::<u32>().ok());
+        if let Some(version) = version.filter(|version| *version > LAYOUT) {
+            let reason =
+                format!("the table {self} has layout {version}, which lacks columns of layout {LAYOUT}");
+            return Some(Reason::new(reason).with_help("upgrade cluster-host"));
+        }
+        if !first.is_empty() {
+            let reason =
+                format!("the table {self} is not one of cluster-host: it lacks {}", first.join(", "));
+            return Some(Reason::new(reason).with_help("set the option table to another name"));
+        }
+        let (version, table) = (added.first()?.0 - 1, self.quoted());
+        let additions: Vec<_> =
+            added.iter().map(|(_, name, kind)| format!("ADD COLUMN IF NOT EXISTS {name} {kind}")).collect();
+        let reason = format!("the table {self} has layout {version}, but this version needs layout {LAYOUT}");
+        Some(Reason::new(reason).with_help(format!(
+            "upgrade it as its owner; older daemons keep running: ALTER TABLE {table} {}; \
+             COMMENT ON TABLE {table} IS '{LAYOUT_PREFIX}{LAYOUT}';",
+            additions.join(", ")
+        )))
     }
 
     /// Returns entries, with the current time. There is always a row, maybe without an entry.
@@ -104,6 +154,7 @@ impl TableName {
         format!(
             "WITH put AS (
                  INSERT INTO {table} AS n
+                     (cluster, name, incarnation, addresses, attributes, state, changed_at, expires_at, failure)
                  VALUES ($1, $2, $3, $4, $5::jsonb, $6, now(), now() + $7 * interval '1 millisecond', $9)
                  ON CONFLICT (cluster, name) DO UPDATE SET
                      incarnation = excluded.incarnation,

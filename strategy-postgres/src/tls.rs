@@ -1,13 +1,97 @@
-//! TLS settings by the rules of libpq: <https://www.postgresql.org/docs/17/libpq-ssl.html>.
+//! Use of TLS, by the rules of libpq: <https://www.postgresql.org/docs/17/libpq-ssl.html>.
 
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
-use cluster_sdk::tls::{LenientVerifier, TlsError, TlsOptions, rustls::ClientConfig};
+use cluster_sdk::{
+    Check, Reason,
+    tls::{LenientVerifier, TlsError, TlsOptions, rustls::ClientConfig},
+};
+use tokio_postgres::{
+    Client, Socket, config,
+    tls::{MakeTlsConnect, TlsConnect},
+};
+use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::{options::SslMode, settings::Settings};
+use crate::{
+    algorithms, error,
+    options::SslMode,
+    settings::{Server, Settings},
+};
+
+/// New connection to one host.
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    pub(crate) driver:
+        tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>,
+    /// Warning that the connection has no TLS, although `sslmode` prefers it.
+    pub(crate) fallback: Option<Check>,
+}
+
+/// Connector that records whether the server has agreed to a handshake. The client library does not show that.
+struct Observed<'a, T> {
+    connector: T,
+    has_handshake: &'a Cell<bool>,
+}
+
+/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no
+/// TLS. If only an algorithm is missing, there is no second attempt: libpq would use TLS.
+pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Session, Reason> {
+    use config::SslMode::{Disable, Prefer, Require};
+    let tls = client_config(settings).map_err(|err| Reason::from_error(&err))?;
+    let attempts: &[_] = match settings.mode {
+        _ if server.is_socket => &[(Disable, "")],
+        SslMode::Disable => &[(Disable, "")],
+        SslMode::Allow => &[(Disable, ""), (Require, " with TLS")],
+        SslMode::Prefer => &[(Prefer, ""), (Disable, " without TLS")],
+        SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull => &[(Require, "")],
+    };
+    let mut reasons = Vec::new();
+    for (negotiation, how) in attempts {
+        let has_handshake = &Cell::new(false);
+        let connector = Observed { connector: MakeRustlsConnect::new(tls.clone()), has_handshake };
+        let err = match server.config.clone().ssl_mode(*negotiation).connect(connector).await {
+            Ok((client, driver)) => {
+                let is_fallback =
+                    settings.mode == SslMode::Prefer && !server.is_socket && !has_handshake.get();
+                return Ok(Session {
+                    client,
+                    driver,
+                    fallback: is_fallback.then(|| fallback(server, reasons)),
+                });
+            }
+            Err(err) => err,
+        };
+        let doing = format!("connecting to PostgreSQL at {}{how}", server.name);
+        if has_handshake.get()
+            && let Some(unsupported) = algorithms::find_unsupported(server, settings, &err).await
+        {
+            reasons.push(unsupported.context(doing));
+            break;
+        }
+        reasons.push(error::reason(&doing, &err));
+        if !error::depends_on_tls(&err) {
+            break;
+        }
+    }
+    Err(Reason::join(reasons).unwrap_or_else(|| "bug: no attempt to connect".into()))
+}
+
+/// Returns the warning about plain text. `failures` are those of the attempt with TLS.
+fn fallback(server: &Server, failures: Vec<Reason>) -> Check {
+    let cause = Reason::join(failures).unwrap_or_else(|| {
+        Reason::new(format!("PostgreSQL at {} does not offer TLS", server.name))
+            .with_help("set ssl = on in the server")
+    });
+    let fix = cause.help().unwrap_or("read the log of the server");
+    Check::warn(
+        "tls",
+        format!("the connection uses plain text: {cause}"),
+        format!("{fix}; then set sslmode=verify-full, or accept plain text with sslmode=disable"),
+    )
+}
 
 /// Reads the files, and returns the TLS configuration for one connection.
-pub(crate) fn client_config(settings: &Settings) -> Result<ClientConfig, TlsError> {
+fn client_config(settings: &Settings) -> Result<ClientConfig, TlsError> {
     let unused = TlsOptions::default();
     let tls = if settings.mode == SslMode::Disable { &unused } else { &settings.tls };
     let lenient = |verifier: LenientVerifier| tls.client_config_with(Arc::new(verifier));
@@ -20,4 +104,28 @@ pub(crate) fn client_config(settings: &Settings) -> Result<ClientConfig, TlsErro
     }?;
     config.enable_sni = settings.has_sni;
     Ok(config)
+}
+
+impl<'a, T: MakeTlsConnect<Socket>> MakeTlsConnect<Socket> for Observed<'a, T> {
+    type Stream = T::Stream;
+    type TlsConnect = Observed<'a, T::TlsConnect>;
+    type Error = T::Error;
+
+    fn make_tls_connect(&mut self, domain: &str) -> Result<Self::TlsConnect, T::Error> {
+        Ok(Observed {
+            connector: self.connector.make_tls_connect(domain)?,
+            has_handshake: self.has_handshake,
+        })
+    }
+}
+
+impl<T: TlsConnect<Socket>> TlsConnect<Socket> for Observed<'_, T> {
+    type Stream = T::Stream;
+    type Error = T::Error;
+    type Future = T::Future;
+
+    fn connect(self, socket: Socket) -> T::Future {
+        self.has_handshake.set(true);
+        self.connector.connect(socket)
+    }
 }

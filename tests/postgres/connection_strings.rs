@@ -1,4 +1,4 @@
-//! Connection strings, compared with `psql` of PostgreSQL 15 at the same server.
+//! Connection strings, compared with `psql` of PostgreSQL 15 or 18 at the same server.
 //!
 //! In place of the table, the server has a view with one node, whose name describes the session that reads
 //! it.
@@ -12,7 +12,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::server::Postgres;
+use super::{config, doctor, server::Postgres, start_observer};
 use crate::host::{POSTGRES, Plugins, outcome, private_directory};
 
 const SESSION: &str = "CREATE VIEW cluster_nodes AS SELECT 'default' AS cluster,
@@ -31,8 +31,9 @@ const HBA: &str = "local all all trust
     hostssl all holder all cert";
 
 /// Commands as in "Creating Certificates" of the manual of PostgreSQL 15. With OpenSSL 3.0, `x509 -req`
-/// writes version 1.
+/// writes version 1. The packages of conda-forge have a later OpenSSL.
 const CERTIFICATES: &str = r#"set -e
+    PATH=/usr/bin:$PATH
     request() { openssl req -new -nodes -text -out $1.csr -keyout $1.key -subj "/CN=$2"; }
     sign() { openssl x509 -req -in $1.csr -text -days $2 -CA root.crt -CAkey root.key -CAcreateserial -out $1.crt; }
     echo 'basicConstraints = critical, CA:true' >ca.cnf
@@ -45,6 +46,25 @@ const CERTIFICATES: &str = r#"set -e
     request client holder; sign client 365
     openssl req -new -x509 -days 365 -nodes -text -out self.crt -keyout self.key -subj /CN=localhost
     chmod 600 *.key"#;
+
+/// Certificates with algorithms of OpenSSL that ring or the channel binding lack. `ca521` is another CA.
+const RARE_CERTIFICATES: &str = r#"set -e
+    PATH=/usr/bin:$PATH
+    key() { name=$1; shift; openssl genpkey -out $name.key -algorithm "$@"; }
+    sign() {
+        name=$1 ca=$2; shift 2
+        openssl req -new -x509 -key $name.key -subj /CN=localhost -CA $ca.crt -CAkey $ca.key -out $name.crt \
+            -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:false "$@"
+    }
+    for curve in 256 521; do
+        key ca$curve EC -pkeyopt ec_paramgen_curve:P-$curve
+        openssl req -new -x509 -key ca$curve.key -subj /CN=ca$curve -out ca$curve.crt
+    done
+    key p521 EC -pkeyopt ec_paramgen_curve:P-521; sign p521 root
+    key pss RSA-PSS; sign pss root
+    key sha512 EC -pkeyopt ec_paramgen_curve:P-256; sign sha512 ca256 -sha512
+    cp sha512.key by521.key; sign by521 ca521
+    cp server.key padded.key; sign padded root -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"#;
 
 /// Each line has the environment, the string, and the session or `fails`. A fourth column has the string for
 /// `psql`, if the string is not one of libpq.
@@ -222,6 +242,92 @@ fn certificates_of_the_manual_are_judged_as_by_psql() {
     }
 }
 
+/// `psql` uses TLS in all these cases.
+#[test]
+#[ignore = "make test-real"]
+fn an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
+    let clients = Clients::new();
+    let mut server = clients.start_server();
+    let created = clients.run("sh", &["-c", RARE_CERTIFICATES], "");
+    assert!(created.status.success(), "{created:?}");
+    for (name, version, parameters, error) in [
+        ("p521", "TLSv1.3", "", "the server has a key of ECDSA P-521"),
+        ("p521", "TLSv1.2", "", "an algorithm that is not supported: ECDSA P-521"),
+        ("pss", "TLSv1.3", "", "the server has a key of RSA-PSS"),
+        ("pss", "TLSv1.2", "", "the server has a key of RSA-PSS"),
+        ("sha512", "TLSv1.3", "sslmode=verify-full sslrootcert=ca256.crt", "signed with ECDSA with SHA-512"),
+        ("sha512", "TLSv1.3", "sslrootcert=ca256.crt", "signed with ECDSA with SHA-512"),
+        ("by521", "TLSv1.3", "sslrootcert=ca521.crt", "the CA CN=ca521 has a key of ECDSA P-521"),
+        ("padded", "TLSv1.3", "channel_binding=require", "a binding to a signature of RSA-PSS"),
+    ] {
+        // With TLS 1.2, the curve of the certificate must also be allowed for the key exchange.
+        server.run("ALTER SYSTEM SET ssl_groups = 'prime256v1:secp521r1'");
+        clients.restart_with_certificate(&mut server, name, version);
+        let url =
+            format!("host=localhost port={} user=app password=pa?ss dbname=shop {parameters}", server.port);
+        let psql = outcome(&clients.run("psql", &["-XwAtc", "SELECT name FROM cluster_nodes", &url], ""));
+        assert_eq!(psql.1.trim(), "app-shop-tls@h", "{name} {version}: {psql:?}");
+        let config = json!({ "url": url }).to_string();
+        let (code, found, errors) = outcome(
+            &clients.cluster_host(&["discover", "postgres", "--timeout", "30s", "--config", &config], ""),
+        );
+        let printed = found + &errors;
+        assert!(code != Some(0) && printed.contains(error), "{name} {version}: {printed}");
+    }
+    clients.compare(
+        &server,
+        "| postgres://app:pa?ss@HOST/shop?sslmode=verify-full&sslrootcert=root.crt | app-shop-tls",
+    );
+}
+
+#[test]
+#[ignore = "make test-real"]
+fn each_fallback_to_plain_text_is_shown() {
+    let clients = Clients::new();
+    let mut server = clients.start_server();
+    let (port, plugins) = (server.port, &clients.plugins);
+    let observe = |parameters: &str| {
+        start_observer(
+            plugins,
+            &config(&format!("host=localhost port={port} dbname=shop {parameters}"), "500ms"),
+        )
+    };
+    let check = |parameters: &str, cause: &str| {
+        let host = observe(parameters);
+        host.wait_health("t", "running", &["the connection uses plain text: ", cause]);
+        host.wait_for("the log", || host.log().find("the connection uses plain text: "));
+        let (_, printed) = doctor(&host, plugins);
+        let is_warning = |line: &str| line.contains("warn") && line.contains("tls") && line.contains(cause);
+        assert!(printed.lines().any(is_warning), "{printed}");
+    };
+    check("user=open", "PostgreSQL at localhost does not offer TLS");
+    clients.restart_with_certificate(&mut server, "server", "TLSv1.3");
+    check("user=clear", "no pg_hba.conf entry");
+    check(
+        &format!("user=open sslrootcert={}/other.crt", clients.directory.path().display()),
+        "UnknownIssuer",
+    );
+    for parameters in ["user=open", "user=open sslmode=disable", "user=open sslmode=allow"] {
+        let host = observe(parameters);
+        host.wait_for("two lists", || (host.counter("t", "lists") > 1).then_some(()));
+        assert_eq!(host.topology("t")["reason"], Value::Null, "{parameters}");
+    }
+}
+
+#[test]
+#[ignore = "make test-real"]
+fn the_keywords_of_libpq_18_are_accepted() {
+    let clients = Clients::new();
+    let table = "
+        | postgres://open@HOST/shop?min_protocol_version=3.0&max_protocol_version=latest | open-shop-plain
+        PGMAXPROTOCOLVERSION=3.2 | postgres://open@HOST/shop?sslkeylogfile=keys | open-shop-plain
+        | postgres://open@HOST/shop?max_protocol_version=2.0 | fails
+        | postgres://open@HOST/shop?oauth_issuer=https://id.test&oauth_client_id=a | open-shop-plain
+        | postgres://open@HOST/shop?oauth_client_secret=b&oauth_scope=c | open-shop-plain
+        | host=localhost port=PORT user=open dbname=shop scram_client_key=KEY scram_server_key=KEY | open-shop-plain";
+    clients.compare(&clients.start_server(), &table.replace("KEY", &format!("{}=", "A".repeat(43))));
+}
+
 #[test]
 fn check_refuses_other_strings_by_name_and_prints_no_password() {
     let clients = Clients::new();
@@ -230,6 +336,7 @@ fn check_refuses_other_strings_by_name_and_prints_no_password() {
         ("", "url = 'postgres://h/d?sslmode=required'", "parameter sslmode has an unsupported value"),
         ("", "url = 'host=h gssencmode=require'", "parameter gssencmode has an unsupported value"),
         ("", "url = 'host=h target_session_attrs=standby'", "parameter target_session_attrs has"),
+        ("", "url = 'host=h min_protocol_version=3.2'", "parameter min_protocol_version has"),
         ("", "url = 'host=h sslcrl=list.pem'", "parameter sslcrl is not supported"),
         ("", "url = 'host=h sslpassword=hunter2'", "parameter sslpassword is not supported"),
         ("PGSERVICE=shop", "url = 'host=h'", "environment variable PGSERVICE is not supported"),

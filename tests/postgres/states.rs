@@ -1,7 +1,7 @@
 //! Settings, rows, rights and failovers of PostgreSQL 15 that must not change the members.
 
 use super::{
-    Cluster, OUTAGE, Store as _, config, server::Postgres, start, start_observer,
+    Cluster, LAYOUT, OUTAGE, Store as _, config, doctor, server::Postgres, start, start_observer,
     two_processes_with_one_name, wait_for_silence,
 };
 use crate::host::{POSTGRES, Plugins, outcome};
@@ -145,4 +145,54 @@ fn default_privileges_allow_no_role_to_write() {
         server.run(&format!("SELECT has_table_privilege('Anon', 'cluster_nodes', '{rights}')"))
     };
     assert_eq!([may("INSERT, UPDATE, DELETE, TRUNCATE, TRIGGER"), may("SELECT")], ["f", "t"]);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
+    let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
+    server.run(
+        "CREATE TABLE cluster_nodes (cluster text NOT NULL, name text NOT NULL, PRIMARY KEY (cluster, name))",
+    );
+    let host = start(&plugins, &server.config(), "a@h");
+    host.wait_health(
+        "t",
+        "degraded",
+        &["is not one of cluster-host: it lacks incarnation, ", "option table"],
+    );
+
+    server.run(
+        "ALTER TABLE cluster_nodes ADD incarnation bigint NOT NULL, ADD addresses text[] NOT NULL,
+            ADD attributes jsonb NOT NULL, ADD state text NOT NULL, ADD changed_at timestamptz NOT NULL,
+            ADD expires_at timestamptz NOT NULL",
+    );
+    host.wait_health(
+        "t",
+        "degraded",
+        &["the table cluster_nodes has layout 1, but this version needs layout 2"],
+    );
+    let help = host.topology("t")["help"].as_str().unwrap().to_owned();
+    let statement = help.split_once(": ").unwrap().1;
+    let (code, printed) = doctor(&host, &plugins);
+    assert!(code == Some(1) && printed.contains(statement), "{printed}");
+    server.run(statement);
+    host.wait_health("t", "running", &[]);
+    assert_eq!(server.run(LAYOUT), "cluster-host layout 2");
+}
+
+/// A tool for migrations may also change the order of the columns.
+#[test]
+#[ignore = "make test-all"]
+fn a_newer_layout_does_not_stop_the_strategy() {
+    let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
+    let mut cluster = Cluster::start(&plugins, &server.config(), 2);
+    assert_eq!(server.run(LAYOUT), "cluster-host layout 2");
+    server.run(
+        "ALTER TABLE cluster_nodes DROP failure, ADD weight integer NOT NULL DEFAULT 1, ADD failure text;
+         COMMENT ON TABLE cluster_nodes IS 'cluster-host layout 3'",
+    );
+    cluster.names.push("n3@127.0.0.1".to_owned());
+    cluster.hosts.push(start(&plugins, &server.config(), &cluster.names[2]));
+    cluster.assert_no_loss();
+    assert_eq!(server.run(LAYOUT), "cluster-host layout 3");
 }

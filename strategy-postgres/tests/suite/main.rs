@@ -246,7 +246,10 @@ fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
 #[ignore = "make test-all"]
 fn another_host_takes_over() {
     let (mut first, second) = (Postgres::start(), Postgres::start());
-    let hosts = format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", first.port, second.port);
+    let hosts = format!(
+        "postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres?sslmode=disable",
+        first.port, second.port
+    );
     second.run("ALTER ROLE postgres SET default_transaction_read_only = on");
     let host = start("a@h", json!({ "url": hosts, "heartbeat_interval": "500ms" }));
     wait_until("the first to be used", || first.has_table("cluster_nodes"));

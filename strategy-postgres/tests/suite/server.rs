@@ -1,6 +1,7 @@
 //! PostgreSQL and PgBouncer on loopback, each with its own port and directory.
 
 use std::{
+    env,
     fs::{self, Permissions},
     os::unix::fs::{PermissionsExt as _, chown},
     path::{Path, PathBuf},
@@ -51,7 +52,7 @@ impl Postgres {
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
+        format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
 
     pub(crate) fn socket_directory(&self) -> &Path {
@@ -161,7 +162,7 @@ impl PgBouncer {
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
+        format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
 }
 
@@ -173,7 +174,7 @@ fn directory() -> TempDir {
 
 /// Gives a file to the user of the servers.
 fn give(path: &Path) {
-    if geteuid().is_root() {
+    if geteuid().is_root() && has_other_users() {
         chown(path, Some(USER), Some(USER)).unwrap();
     }
 }
@@ -181,16 +182,28 @@ fn give(path: &Path) {
 /// Returns a command that does not run as root, and ends with the calling thread.
 fn as_user(program: &Path) -> Command {
     let mut command = Command::new("setpriv");
-    if geteuid().is_root() {
-        let user = USER.to_string();
+    let user = USER.to_string();
+    if geteuid().is_root() && has_other_users() {
         command.args(["--reuid", &user, "--regid", &user, "--clear-groups"]);
+    } else if geteuid().is_root() {
+        command = Command::new("unshare");
+        command.args(["--map-user", &user, "--map-group", &user, "setpriv"]);
     }
     command.args(["--pdeathsig", "KILL", "--"]).arg(program).current_dir("/");
     command
 }
 
-/// Returns the path of a program of the newest installed version.
+/// Whether root can become another user. The user namespaces of the tests have only one.
+fn has_other_users() -> bool {
+    fs::read_to_string("/proc/self/uid_map").unwrap().split_whitespace().nth(2) != Some("1")
+}
+
+/// Returns the path of a program of the server on the `PATH`, or else of the newest version of Debian.
 fn program(name: &str) -> PathBuf {
+    let path = env::var_os("PATH").unwrap_or_default();
+    if let Some(initdb) = env::split_paths(&path).find_map(|it| it.join("initdb").canonicalize().ok()) {
+        return initdb.with_file_name(name);
+    }
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let programs = versions.map(|version| version.path().join("bin").join(name));
     programs.filter(|program| program.exists()).max().unwrap_or_else(|| {

@@ -1,0 +1,146 @@
+//! Rules for the choice among hosts that accept writes. There is no I/O, and no clock is read.
+//!
+//! A primary and its standbys have one system identifier. Each promotion begins a new
+//! [timeline](https://www.postgresql.org/docs/18/continuous-archiving.html#BACKUP-TIMELINES) with a greater
+//! number. So a former primary that returns has a smaller number than its successor.
+
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, SystemTime},
+};
+
+use tokio::time::Instant;
+
+/// Time for which only an older timeline must answer before it is used. It outlasts a restart of the newer
+/// primary. After the restore of a backup, the newer timeline never returns.
+pub(crate) const OLDER_AFTER: Duration = Duration::from_secs(60);
+
+/// Host that accepts writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Primary {
+    /// Position in `url`.
+    pub(crate) host: usize,
+    /// `None` if the server does not show it.
+    pub(crate) identity: Option<Identity>,
+}
+
+/// Identity of a running server. Two hosts with the same one are two ways to one server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) system: i64,
+    pub(crate) timeline: i64,
+    pub(crate) started_at: SystemTime,
+}
+
+/// Newest timeline that the strategy has seen. All clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct History(Arc<Mutex<Option<Newest>>>);
+
+/// Timeline of a server, compared with the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Age {
+    Newest,
+    /// The server is older than this timeline, which may still return.
+    Refused {
+        newest: i64,
+    },
+    /// The server is older than this timeline, which has not answered for [`OLDER_AFTER`].
+    Accepted {
+        newest: i64,
+    },
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Newest {
+    identity: Identity,
+    /// Since when only older timelines answer.
+    missed_since: Option<Instant>,
+}
+
+impl Primary {
+    /// Returns the host that all nodes choose: the first one, or its copy with the greatest timeline.
+    pub(crate) fn preferred(all: &[Self]) -> Option<Self> {
+        let first = all.iter().min_by_key(|it| it.host)?;
+        let Some(Identity { system, .. }) = first.identity else { return Some(*first) };
+        let copies = all.iter().filter(|it| it.identity.is_some_and(|it| it.system == system));
+        copies.max_by_key(|it| (it.identity.map(|it| it.timeline), Reverse(it.host))).copied()
+    }
+
+    pub(crate) fn is_same_server(self, other: Self) -> bool {
+        self.host == other.host || (self.identity.is_some() && self.identity == other.identity)
+    }
+}
+
+impl Identity {
+    fn is_newer_than(self, other: Self) -> bool {
+        self.system == other.system && self.timeline > other.timeline
+    }
+}
+
+impl History {
+    pub(crate) fn has_newer(&self, primary: Primary) -> bool {
+        let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.zip(primary.identity).is_some_and(|(known, identity)| known.identity.is_newer_than(identity))
+    }
+
+    /// Handles the preferred one of the hosts that answer now.
+    pub(crate) fn handle(&self, primary: Primary, now: Instant) -> Age {
+        let Some(identity) = primary.identity else { return Age::Newest };
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(Newest { identity: Identity { timeline: newest, .. }, missed_since }) =
+            known.as_mut().filter(|it| it.identity.is_newer_than(identity))
+        else {
+            *known = Some(Newest { identity, missed_since: None });
+            return Age::Newest;
+        };
+        if now < *missed_since.get_or_insert(now) + OLDER_AFTER {
+            Age::Refused { newest: *newest }
+        } else {
+            Age::Accepted { newest: *newest }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn primary(host: usize, system: i64, timeline: i64) -> Primary {
+        Primary { host, identity: Some(Identity { system, timeline, started_at: SystemTime::UNIX_EPOCH }) }
+    }
+
+    #[test]
+    fn the_timeline_decides_among_copies_and_the_order_among_others() {
+        let unknown = |host| Primary { host, identity: None };
+        for (all, expected) in [
+            ([primary(0, 7, 1), primary(1, 7, 2)], 1),
+            ([primary(1, 7, 2), primary(0, 7, 2)], 0),
+            ([primary(1, 8, 5), primary(0, 7, 1)], 0),
+            ([unknown(0), primary(1, 7, 2)], 0),
+            ([unknown(1), primary(0, 7, 1)], 0),
+        ] {
+            assert_eq!(Primary::preferred(&all).unwrap().host, expected, "{all:?}");
+        }
+    }
+
+    #[test]
+    fn each_answer_of_the_newest_timeline_starts_the_minute_again() {
+        let (history, begin) = (History::default(), Instant::now());
+        let (refused, accepted) = (Age::Refused { newest: 2 }, Age::Accepted { newest: 2 });
+        for (second, system, timeline, expected) in [
+            (0, 7, 2, Age::Newest),
+            (100, 7, 1, refused),
+            (150, 7, 2, Age::Newest),
+            (200, 7, 1, refused),
+            (259, 7, 1, refused),
+            (260, 7, 1, accepted),
+            (900, 7, 1, accepted),
+            (901, 7, 2, Age::Newest),
+            (902, 8, 1, Age::Newest),
+        ] {
+            let age = history.handle(primary(0, system, timeline), begin + Duration::from_secs(second));
+            assert_eq!(age, expected, "at {second} s");
+        }
+    }
+}
