@@ -1,4 +1,4 @@
-//! The recipe of `docs/strategies/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second
+//! The recipes of `docs/strategies/consul.md` with Consul 1.7.3: a server with ACLs, and the agent of a second
 //! machine.
 
 use std::{fs, net::TcpListener, path::Path, time::Duration};
@@ -6,19 +6,21 @@ use std::{fs, net::TcpListener, path::Path, time::Duration};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::{
-    Process,
+    Process, free_port,
     http::{Client, Request},
     now, tied,
 };
 
 use crate::{
     host::{BASIC, Host, Launch, Plugins, private_directory},
-    lab, recipe,
+    lab,
+    recipe::{self, OBSERVER, SHOP, wait_state},
 };
 
 const ADMIN: &str = "root";
 const SERVER: u16 = 8500;
 const AGENT: u16 = 8501;
+const STAYING: &str = "shop-1@127.0.0.1";
 
 /// Instance of the service `shop` at a dynamic port.
 struct Instance {
@@ -95,8 +97,9 @@ impl Instance {
     }
 }
 
+/// Starts a daemon with the recipe for instances without a daemon.
 fn start_host(plugins: &Plugins) -> Host {
-    let config = recipe::blocks("consul.md", "toml").remove(0);
+    let config = recipe::blocks("consul.md", "toml").remove(1);
     Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
 }
 
@@ -161,5 +164,69 @@ fn a_restart_of_an_agent_removes_no_node() {
         put(AGENT, &format!("/v1/agent/service/deregister/{}", instance.id), &Value::Null);
         drop(instance);
         host.wait_up(&[&other.name]);
+    });
+}
+
+/// Instance with the first recipe.
+struct Shop {
+    name: String,
+    id: String,
+    daemon: Host,
+    application: Process,
+}
+
+impl Shop {
+    fn start(observer: &Host, plugins: &Plugins, agent: u16) -> Self {
+        let (config, port) = (recipe::blocks("consul.md", "toml").remove(0), free_port());
+        let env = vec![("ADDRESS".into(), "127.0.0.1".into()), ("PORT".into(), port.to_string())];
+        let daemon =
+            Host::start(Launch { config, plugins: plugins.path().to_owned(), env, ..Launch::default() });
+        let application = Process::start(tied("sh").args(["-c", SHOP, "shop", &port.to_string()]));
+        let id = format!("shop-{port}");
+        let service = json!({ "Name": "shop", "ID": id, "Address": "127.0.0.1", "Port": port });
+        put(agent, "/v1/agent/service/register", &service);
+        let name = format!("{id}@127.0.0.1");
+        recipe::finish_start(observer, &name, port);
+        wait_state(&daemon, STAYING, Some("up"));
+        Self { name, id, daemon, application }
+    }
+}
+
+#[test]
+#[ignore = "make test-real"]
+fn a_rollout_and_a_crash_of_an_agent_make_no_instance_down() {
+    lab::run(0, |_| {
+        let (_server, plugins, directory) = (start_server(), Plugins::with(&[BASIC]), private_directory());
+        let agent = start_agent(directory.path());
+        // The observer is one more instance, which stays.
+        let config = recipe::for_observer(&recipe::blocks("consul.md", "toml")[0]).replace(OBSERVER, STAYING);
+        put(SERVER, "/v1/agent/service/register", &json!({ "Name": "shop", "ID": "staying", "Port": 1 }));
+        let observer =
+            Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+        let old = [SERVER; 3].map(|agent| Shop::start(&observer, &plugins, agent));
+        let _new = old.map(|old| {
+            let new = Shop::start(&observer, &plugins, AGENT);
+            assert!(old.daemon.cli("drain").status.success());
+            wait_state(&observer, &old.name, Some("leaving"));
+            put(SERVER, &format!("/v1/agent/service/deregister/{}", old.id), &Value::Null);
+            observer.wait_topology("shop", "a missing node", |topology| {
+                topology["missing"][0]["name"] == *old.name
+            });
+            old.daemon.terminate();
+            old.application.kill();
+            wait_state(&observer, &old.name, None);
+            new
+        });
+
+        agent.kill();
+        let request =
+            || Request::get("/v1/health/state/critical").header("x-consul-token", ADMIN).body(String::new());
+        observer.wait_for("a critical check", || {
+            Client::port(SERVER).send(request().unwrap()).ok()?.body().find("serf")
+        });
+        // The answer that has this instance also has the critical check.
+        put(SERVER, "/v1/agent/service/register", &json!({ "Name": "shop", "ID": "late", "Port": 9 }));
+        wait_state(&observer, "shop-9@127.0.0.1", Some("discovered"));
+        recipe::check_rollout(&observer, 3);
     });
 }

@@ -10,6 +10,7 @@ mod options;
 mod outages;
 mod relay;
 pub(crate) mod rights;
+mod rollout;
 mod secrets;
 mod tls;
 

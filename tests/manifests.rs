@@ -195,7 +195,7 @@ fn the_sidecar_has_no_privileges_and_working_probes() {
     let args = host.args.clone().unwrap();
     let [option, address] = args.as_slice() else { panic!("{args:?}") };
     let port = host.ports.as_ref().unwrap()[0].container_port;
-    assert_eq!((option.as_str(), address), ("--probe-listen", &format!("0.0.0.0:{port}")));
+    assert_eq!((option.as_str(), address), ("--probe-listen", &format!("[::]:{port}")));
     let path = |probe: &Option<k8s_openapi::api::core::v1::Probe>| {
         probe.as_ref().unwrap().http_get.as_ref().unwrap().path.clone().unwrap()
     };
@@ -253,7 +253,7 @@ fn each_manifest_starts_in_the_layout_of_the_image() {
         let mut words = words.map(|word| match word.as_str() {
             "cluster-host" => in_image("/usr/bin/cluster-host"),
             path if path.starts_with('/') => in_image(path),
-            address if address.starts_with("0.0.0.0:") => format!("127.0.0.1:{}", free_port()),
+            address if address.starts_with("[::]:") => format!("127.0.0.1:{}", free_port()),
             _ => word.clone(),
         });
         let mut command = tied(words.next().unwrap());

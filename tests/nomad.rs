@@ -14,17 +14,11 @@ use test_support::{Process, http::Client, tied};
 
 use crate::{
     host::{BASIC, Host, Launch, Plugins, private_directory},
-    lab, recipe,
+    lab,
+    recipe::{self, OBSERVER, SHOP},
 };
 
 const ADMIN: &str = "00000000-0000-0000-0000-000000000001";
-/// The application: it accepts connections at a port, and keeps them open.
-const SHOP: &str = "#!/usr/bin/env python3
-import socket, sys
-server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
-connections = []
-while True: connections.append(server.accept())
-";
 /// Another instance of the service, whose check fails because no process listens at its port.
 const FAILING: &str = r#"job "failing" {
   group "shop" {
@@ -107,7 +101,7 @@ fn wait_instances(agent: &Process, count: usize) -> Vec<(String, String)> {
 /// Waits until exactly these instances are up at the daemon of each one, and at the daemon outside the job.
 fn wait_cluster(outside: &Host, instances: &[(String, String)]) {
     let names: Vec<_> = instances.iter().map(|(name, _)| name).collect();
-    outside.wait_up(&names);
+    outside.wait_up(&names.iter().map(|name| name.as_str()).chain([OBSERVER]).collect::<Vec<_>>());
     let expected: Vec<_> = names.iter().map(|name| json!([name, "up"])).collect();
     for (name, allocation) in instances {
         let client = Client::socket(format!("/run/nomad/alloc/{allocation}/alloc/api.sock"));
@@ -119,9 +113,25 @@ fn wait_cluster(outside: &Host, instances: &[(String, String)]) {
     }
 }
 
+/// Lets the applications of the next three allocations finish their start, as they appear.
+fn finish_starts(outside: &Host, started: &mut Vec<String>) {
+    for _ in 0..3 {
+        let (name, allocation) = outside.wait_for("a new allocation", || {
+            let members = outside.view().members;
+            let allocation = |(name, member): (String, Value)| {
+                Some((name, member["attributes"]["allocation"].as_str()?.to_owned()))
+            };
+            members.into_iter().filter_map(allocation).find(|(_, allocation)| !started.contains(allocation))
+        });
+        let port = name.trim_start_matches("shop-").split('@').next().unwrap().parse().unwrap();
+        recipe::finish_start(outside, &name, port);
+        started.push(allocation);
+    }
+}
+
 #[test]
 #[ignore = "make test-real"]
-fn the_instances_of_a_job_on_one_machine_form_a_cluster() {
+fn the_instances_of_a_job_form_a_cluster_and_a_rollout_makes_none_down() {
     lab::run(0, |_| {
         let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
         let agent = start_nomad(directory.path(), &plugins);
@@ -138,17 +148,23 @@ fn the_instances_of_a_job_on_one_machine_form_a_cluster() {
         nomad("job run -detach", Some(&job));
         let host =
             Host::start(Launch { config: outside, plugins: plugins.path().to_owned(), ..Launch::default() });
+        let mut started = Vec::new();
+        finish_starts(&host, &mut started);
         wait_cluster(&host, &wait_instances(&agent, 3));
         assert_eq!(host.topology("shop")["reason"], Value::Null);
 
-        nomad("job run -detach", Some(&job.replace("count = 3", "count = 2")));
-        wait_cluster(&host, &wait_instances(&agent, 2));
+        nomad("job run -detach", Some(&job.replace("count = 3", "count = 3\nmeta { version = 2 }")));
+        finish_starts(&host, &mut started);
+        wait_cluster(&host, &wait_instances(&agent, 3));
+        recipe::check_rollout(&host, 3);
 
         nomad("job run -detach", Some(FAILING));
-        let failing = wait_instances(&agent, 3).into_iter().find(|(name, _)| name == "shop-9@127.0.0.1");
+        let failing = wait_instances(&agent, 4).into_iter().find(|(name, _)| name == "shop-9@127.0.0.1");
         let (name, allocation) = failing.unwrap();
         agent.wait_for("the check", || nomad(&format!("alloc checks {allocation}"), None).find("failure"));
-        host.wait("a failed attempt", |view| view.events_of("connect_failed", &name).count() > 0);
+        host.wait("a probe", |view| {
+            view.members.get(&name).is_some_and(|it| it["reason_code"] == "unanswered")
+        });
         assert_eq!(host.view().state(&name), Some("discovered"));
     });
 }

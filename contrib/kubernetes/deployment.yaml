@@ -30,7 +30,8 @@ spec:
         # This makes the container a sidecar (Kubernetes 1.29 or newer): it starts before the application, and stops
         # after it.
         restartPolicy: Always
-        args: ["--probe-listen", "0.0.0.0:4445"]
+        # This address answers on IPv6 and on IPv4.
+        args: ["--probe-listen", "[::]:4445"]
         ports:
         - name: probes
           containerPort: 4445
@@ -101,6 +102,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
+        # If the pods have IPv6 addresses, add:
+        # - { name: ERL_AFLAGS, value: -proto_dist inet6_tcp }
         - name: RELEASE_DISTRIBUTION
           value: name
         - name: RELEASE_NODE

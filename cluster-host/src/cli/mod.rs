@@ -127,7 +127,7 @@ pub(super) struct RunArgs {
     /// Address of the API. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     pub(super) listen: Option<ListenAddress>,
-    /// Additional address for /healthz, /ready and /metrics only, such as 0.0.0.0:4445
+    #[arg(help = "Additional address for /healthz, /ready and /metrics only, such as [::]:4445")]
     #[arg(long, value_name = "ADDR:PORT|unix:PATH")]
     pub(super) probe_listen: Option<ListenAddress>,
     /// Format of the log lines

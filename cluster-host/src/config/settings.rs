@@ -80,7 +80,7 @@ pub struct ApiConfig {
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub listen: Option<ListenAddress>,
-    /// Additional address for `/healthz`, `/ready` and `/metrics` only: `ADDR:PORT`, such as `0.0.0.0:4445`,
+    /// Additional address for `/healthz`, `/ready` and `/metrics` only: `ADDR:PORT`, such as `[::]:4445` for IPv6 and IPv4,
     /// or `unix:PATH`. It needs no token, because the responses contain no names and no addresses of nodes.
     /// The option `--probe-listen` has priority.
     #[serde(default, deserialize_with = "node::listen")]

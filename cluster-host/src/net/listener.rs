@@ -13,6 +13,7 @@ use std::{
     str::FromStr,
 };
 
+use rustix::io::Errno;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::{Access, AccessConfig, CredentialFileError};
@@ -41,7 +42,7 @@ const BACKLOG: i32 = 1024;
 pub enum ListenAddress {
     /// A Unix socket.
     Unix(PathBuf),
-    /// A port. Port 0 selects a free one.
+    /// A port. Port 0 selects a free one. The address `[::]` stands for all addresses of IPv6 and IPv4.
     Tcp(SocketAddr),
 }
 
@@ -269,10 +270,28 @@ fn bind_when_free<T>(bind: impl FnMut() -> Result<T, ListenError>) -> Result<T, 
 }
 
 fn bind_tcp(address: &ListenAddress, tcp: SocketAddr) -> Result<Listener, ListenError> {
-    let listener = bind_when_free(|| TcpListener::bind(tcp).map_err(|error| listen_error(address, error)))?;
+    let listener = bind_when_free(|| listen_tcp(tcp).map_err(|error| listen_error(address, error)))?;
     let tcp = listener.local_addr().map_err(|error| listen_error(address, error))?;
     let file = SocketFileGuard { address: ListenAddress::Tcp(tcp), file: None };
     Ok(Listener { socket: ListeningSocket::Tcp(listener), file, access: Access::default() })
+}
+
+/// Listens at a port. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is, and also if the kernel has no IPv6.
+fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    if !(address.is_ipv6() && address.ip().is_unspecified()) {
+        return TcpListener::bind(address);
+    }
+    let socket = match Socket::new(Domain::IPV6, Type::STREAM, None) {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
+            return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()));
+        }
+        socket => socket?,
+    };
+    socket.set_only_v6(false)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
 }
 
 fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenError> {
