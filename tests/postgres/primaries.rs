@@ -62,6 +62,10 @@ fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
     let ((old, mut new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.run("SELECT pg_promote()");
     let cluster = Cluster::start(&plugins, &config, 2);
+    let wait_for_new = || {
+        cluster.hosts.iter().for_each(|host| host.wait_health("t", "degraded", &["(timeline 2), and not"]));
+    };
+    wait_for_new();
     let begin = now();
     new.stop();
     for host in &cluster.hosts {
@@ -74,7 +78,7 @@ fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
     }
     cluster.hosts[0].wait_for("the entries", || (living(&old) == "2").then_some(()));
     new.resume();
-    cluster.hosts.iter().for_each(|host| host.wait_health("t", "degraded", &["(timeline 2), and not"]));
+    wait_for_new();
     cluster.assert_no_loss();
 }
 
