@@ -132,6 +132,37 @@ fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
+fn a_watcher_of_two_clusters_does_not_merge_them() {
+    lab::run(4, |lab| {
+        lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
+        let start = |machine: usize, table: &str, seeds: &[usize]| {
+            let topology = |seed: &usize| {
+                let config =
+                    format!("unicast = [\"{}\"], heartbeat_interval = \"100ms\"", lab.address(*seed));
+                format!(
+                    "[topologies.t{seed}]\nconnect = \"none\"\nstrategy = \"gossip\"\nconfig = {{ {config} }}\n"
+                )
+            };
+            let config = format!("{table}\n{}", seeds.iter().map(topology).collect::<String>());
+            let (plugins, starter) = (lab.plugins().to_owned(), lab.starter(machine));
+            Host::start(Launch { config, plugins, starter, ..Launch::default() })
+        };
+        let member =
+            |(machine, seed)| start(machine, &format!("node.name = \"{}\"", lab.node(machine)), &[seed]);
+        let [alone, first, _second] = [(2, 2), (3, 3), (4, 3)].map(member);
+        let watcher = start(1, "", &[2, 3]);
+        watcher.wait_up(&lab.nodes(2..=4));
+        assert!(watcher.log().contains("have the same port and secret"), "{}", watcher.log());
+        let before = alone.counter("t2", "datagrams_accepted");
+        alone.wait_for("further heartbeats", || {
+            (alone.counter("t2", "datagrams_accepted") > before + 60).then_some(())
+        });
+        assert_eq!((alone.view().members.len(), first.view().members.len()), (1, 2));
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
     lab::run(4, |lab| {
         let plugins = Plugins::with(&[GOSSIP]);

@@ -15,7 +15,7 @@ use test_support::{Process, http::Client, tied};
 use crate::{
     host::{BASIC, Host, Launch, Plugins, private_directory},
     lab,
-    recipe::{self, OBSERVER, SHOP},
+    recipe::{self, SHOP},
 };
 
 const ADMIN: &str = "00000000-0000-0000-0000-000000000001";
@@ -101,7 +101,7 @@ fn wait_instances(agent: &Process, count: usize) -> Vec<(String, String)> {
 /// Waits until exactly these instances are up at the daemon of each one, and at the daemon outside the job.
 fn wait_cluster(outside: &Host, instances: &[(String, String)]) {
     let names: Vec<_> = instances.iter().map(|(name, _)| name).collect();
-    outside.wait_up(&names.iter().map(|name| name.as_str()).chain([OBSERVER]).collect::<Vec<_>>());
+    outside.wait_up(&names);
     let expected: Vec<_> = names.iter().map(|name| json!([name, "up"])).collect();
     for (name, allocation) in instances {
         let client = Client::socket(format!("/run/nomad/alloc/{allocation}/alloc/api.sock"));

@@ -456,7 +456,7 @@ impl Detector {
         for id in Vec::from_iter(self.probes.keys().copied()) {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.next_round();
-            let rounds_max = if is_cut_off && !probe.has_port() { ROUNDS } else { grace_rounds };
+            let rounds_max = if is_cut_off { ROUNDS } else { grace_rounds };
             let Some((liveness, incarnation)) = probe.result(peer, rounds_max) else {
                 if peer.is_alive() && probe.take_widening() {
                     self.probe_predecessors(id);

@@ -377,6 +377,7 @@ impl Protocol {
         }
         let is_recent = |at: Instant| now.saturating_duration_since(at) < self.fetch_interval;
         if self.fetch.is_none()
+            && !is_watcher(heartbeat.node.name())
             && self.knows_fewer(heartbeat.members)
             && !self.fetched_at.is_some_and(is_recent)
         {
@@ -402,7 +403,7 @@ impl Protocol {
 
     fn handle_request(&mut self, sender: &NodeName, source: SocketAddrV4, request: &Request<'_>) {
         let is_recipient = self.record.as_ref().is_some_and(|node| node.name().as_str() == request.to);
-        if is_recipient && self.requested_pages.len() < OTHER_CLUSTERS_MAX {
+        if is_recipient && !self.is_watcher() && self.requested_pages.len() < OTHER_CLUSTERS_MAX {
             self.requested_pages.push((sender.clone(), source, request.after.clone().into_owned()));
         }
     }

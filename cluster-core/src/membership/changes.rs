@@ -1,6 +1,6 @@
 //! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use imbl::OrdSet;
 
@@ -23,6 +23,9 @@ use crate::{
     time::Now,
 };
 
+/// Time in which the failure detector of a daemon that is cut off reports all members.
+const SIMULTANEOUS_MAX: Duration = Duration::from_secs(1);
+
 /// Context of an event: the node, and why and when it changed.
 #[derive(Debug, Clone, Copy)]
 struct Change<'a> {
@@ -39,7 +42,23 @@ impl Membership {
 
     /// Does the same for a result of the failure detector.
     pub(super) fn observe(&mut self, node: &NodeName, observation: Observation, now: Now) {
+        let was_isolated = self.overview.isolation.is_isolated();
         self.update_with(Change { node, cause: &Cause::default(), now }, Recovery::None, Some(observation));
+        if !was_isolated && self.overview.isolation.is_isolated() {
+            self.end_damping_of_isolation(now);
+        }
+    }
+
+    /// Rule 9. If the daemon loses its last members together, the fault is its own. Otherwise, a new member would end
+    /// the next isolation alone, while all others wait.
+    fn end_damping_of_isolation(&mut self, now: Now) {
+        let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
+        let lost = self.records.iter().filter(|(_, record)| record.is_lost_since(since));
+        let lost = Vec::from_iter(lost.map(|(name, _)| name.clone()));
+        for name in lost.iter().filter(|_| lost.len() > 1) {
+            self.records.get_mut(name).into_iter().for_each(Record::end_damping);
+            self.update(name, Recovery::None, &Cause::default(), now);
+        }
     }
 
     fn update_with(&mut self, change: Change<'_>, recovery: Recovery, observation: Option<Observation>) {

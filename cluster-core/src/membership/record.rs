@@ -159,6 +159,16 @@ impl Record {
         };
     }
 
+    /// Whether the member has become unreachable at this time or later.
+    pub(super) fn is_lost_since(&self, time: Instant) -> bool {
+        matches!(self.last, LastResult::Dead { conclusion: Liveness::Unreachable, since } if since.instant >= time)
+    }
+
+    /// Forgets the losses of the member.
+    pub(super) fn end_damping(&mut self) {
+        self.damping = Damping::default();
+    }
+
     /// Forgets the results of the failure detector, because it no longer watches the member.
     pub(super) fn unwatch(&mut self) {
         (self.answer, self.last, self.damping) = Default::default();

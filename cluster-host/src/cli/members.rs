@@ -3,8 +3,8 @@
 use std::{io::Write, time::Duration};
 
 use clap::Args;
-use cluster_client::{Members, Topology};
-use cluster_core::{Health, NodeName};
+use cluster_client::{MemberFilter, Members, Topology};
+use cluster_core::{Health, Member, NodeName, Reason, ReasonCode};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -50,8 +50,8 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     if args.watch {
         return watch::run(client, args.json, out).await;
     }
-    let response =
-        client.get(format!("/v1/members?{}", args.filter.parse()?.query()).trim_end_matches('?')).await?;
+    let filter = args.filter.parse()?;
+    let response = client.get(format!("/v1/members?{}", filter.query()).trim_end_matches('?')).await?;
     let members: Members = response.json()?;
     let needs_topologies = !args.json || !members.complete;
     let topologies = if needs_topologies { client.topologies().await?.topologies } else { Vec::new() };
@@ -67,7 +67,12 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
             "warning: members may be missing, because topology {name} has not answered yet{reason}"
         ));
     }
-    if members.isolated && args.json {
+    let others = || members.members.iter().filter(|member| !member.is_self);
+    let is_unanswered =
+        |member: &Member| member.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Unanswered);
+    let is_unfiltered = filter == MemberFilter::default();
+    let has_reached_none = is_unfiltered && others().count() > 0 && others().all(|it| is_unanswered(it));
+    if (members.isolated && args.json) || (has_reached_none && !members.isolated) {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
     show(out, &response, args.json, |out| {

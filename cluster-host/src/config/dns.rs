@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use cluster_sdk::config::ConfigError;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 
 /// RFC 1035, section 2.3.4, allows 253 characters. The rest is for the names in the domain.
 const DOMAIN_CHARS_MAX: usize = 128;
@@ -16,6 +16,8 @@ const LABEL_CHARS_MAX: usize = 63;
 #[non_exhaustive]
 pub struct DnsConfig {
     /// Address for UDP and TCP, such as "127.0.0.1:8600". Clients are not authenticated.
+    #[serde(deserialize_with = "listen")]
+    #[schemars(with = "String")]
     pub listen: SocketAddr,
     /// Domain of all names, as in `web.service.cluster.internal`. With "consul", proxies keep the names that they use with Consul.
     #[serde(default = "domain_default")]
@@ -50,6 +52,16 @@ impl DnsConfig {
         }
         errors
     }
+}
+
+fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let invalid = |_| {
+        D::Error::custom(format_args!(
+            "{text:?} is not a valid address; write IP:PORT, such as 127.0.0.1:8600"
+        ))
+    };
+    text.parse().map_err(invalid)
 }
 
 /// ICANN reserves `internal` for private use.

@@ -33,10 +33,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         warn("plugins", message, reason.help().unwrap_or_default());
     }
     warn_about_local_node(loaded, &mut warn);
-    if loaded.config.dns.as_ref().is_some_and(|dns| !dns.listen.ip().is_loopback()) {
-        let message = "any machine that reaches this address can read the addresses of the members";
-        warn("dns.listen", message.to_owned(), "use a loopback address, or limit the port with a firewall");
-    }
+    warn_about_dns(&loaded.config, &mut warn);
     let Config { on_event: hooks, state, node, .. } = &loaded.config;
     let help = match (state.enabled, &state.directory) {
         (false, _) => Some("set `enabled = true` in [state]"),
@@ -72,6 +69,15 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             let message = "any machine on the network can make this node connect to any address";
             warn(&format!("{path}.connect"), message.to_owned(), "set `secret` or `allow` in `config`");
         }
+        if let Some((other, _)) =
+            topologies.iter().take(index).find(|(_, other)| shares_heartbeats(topology, other))
+        {
+            let message = format!(
+                "this topology and {other} have the same members, because they have the same port and secret"
+            );
+            let help = "give each cluster its own `port`; for several services, use one topology and the attribute `service`";
+            warn(&format!("{path}.config"), message, help);
+        }
         let mut earlier = topologies.iter().take(index);
         if let Some((other, _)) = earlier.find(|(_, other)| needs_second_connector(topology, other)) {
             let message = format!(
@@ -86,6 +92,19 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         }
     }
     warnings
+}
+
+fn warn_about_dns(config: &Config, mut warn: impl FnMut(&str, String, &str)) {
+    let Some(ip) = config.dns.as_ref().map(|dns| dns.listen.ip()).filter(|ip| !ip.is_loopback()) else {
+        return;
+    };
+    let message = "any machine that reaches this address can read the addresses of the members";
+    warn("dns.listen", message.to_owned(), "use a loopback address, or limit the port with a firewall");
+    if ip.is_unspecified() {
+        let message =
+            "if the machine has several addresses, a client may reject responses that come from another one";
+        warn("dns.listen", message.to_owned(), "write the address that the clients use");
+    }
 }
 
 fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
@@ -120,6 +139,14 @@ fn accepts_any_sender(topology: &TopologyConfig) -> bool {
         && topology.connect != ConnectConfig::None
         && !is_set("secret")
         && !is_set("allow")
+}
+
+/// Returns whether two topologies accept the same heartbeats of gossip.
+fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
+    let is_equal = |key| topology.config.get(key) == other.config.get(key);
+    matches!(topology.strategy.as_str(), "gossip" | "authenticated_gossip")
+        && topology.strategy == other.strategy
+        && ["port", "secret", "cookie_file", "cookie_env", "if_addr", "allow"].into_iter().all(is_equal)
 }
 
 fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> bool {

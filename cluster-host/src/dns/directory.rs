@@ -1,6 +1,9 @@
 //! Finds the members of a service or of a node name.
 
-use std::{net::SocketAddr, time::SystemTime};
+use std::{
+    net::SocketAddr,
+    time::{Duration, SystemTime},
+};
 
 use cluster_core::{Member, NodeName, Snapshot, TopologyName};
 
@@ -9,6 +12,9 @@ use crate::status::Unknown;
 
 /// Attribute with the name of the service of a member.
 const SERVICE_ATTRIBUTE: &str = "service";
+
+/// Time for the first lookup of the host name of a member.
+const NEW_MAX: Duration = Duration::from_secs(1);
 
 /// The members at one time.
 #[derive(Debug, Clone, Copy)]
@@ -71,16 +77,25 @@ impl<'a> Directory<'a> {
         let up = members.iter().filter(|member| member.is_up());
         let instances = up.clone().map(|it| Instance { name: &it.name, addresses: self.hosts.addresses(it) });
         let instances: Vec<_> = instances.filter(|instance| !instance.addresses.is_empty()).collect();
-        if !instances.is_empty() {
-            return Found::Up(instances);
-        }
         // A broken topology concerns only its own services, and those that no other topology has.
         let is_source = |name: &TopologyName| {
             is_named(name) || members.iter().any(|member| member.topologies.iter().any(|it| it.name == *name))
         };
         let has_source = self.snapshot.topologies.keys().any(is_source);
         let topologies = |name: &TopologyName| !has_source || is_source(name);
-        let unknown = Unknown::of(self.snapshot, topologies, members.iter().copied(), self.now);
-        if up.count() > 0 || unknown.is_some() { Found::Unknown } else { Found::Nothing }
+        let has_answer = !instances.is_empty();
+        // Only a member that is new may be missing because of its host name. The others were in earlier answers.
+        let is_new = |member: &Member| self.now.duration_since(member.since).is_ok_and(|age| age < NEW_MAX);
+        let is_unresolved =
+            |member: &Member| !has_answer || (!is_new(member) && self.hosts.is_awaited(member));
+        if up.copied().any(is_unresolved)
+            || Unknown::of(self.snapshot, topologies, members.iter().copied(), has_answer, self.now).is_some()
+        {
+            Found::Unknown
+        } else if has_answer {
+            Found::Up(instances)
+        } else {
+            Found::Nothing
+        }
     }
 }

@@ -19,9 +19,17 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent lookups. Each occupies a thread.
 const LOOKUPS_MAX: usize = 8;
 
-/// IP addresses by host name, those of IPv4 first. A name that has never resolved has none.
+/// Results of the lookups, by host name.
 #[derive(Debug, Default)]
-pub(super) struct Hosts(Mutex<BTreeMap<String, Vec<IpAddr>>>);
+pub(super) struct Hosts(Mutex<BTreeMap<String, Resolved>>);
+
+#[derive(Debug, Default)]
+struct Resolved {
+    /// Addresses of the last success, those of IPv4 first.
+    addresses: Vec<IpAddr>,
+    /// Whether the last lookup has failed.
+    is_failing: bool,
+}
 
 impl Hosts {
     /// Returns the addresses of a member in the order of preference. An address without a port has the port 0.
@@ -30,11 +38,22 @@ impl Hosts {
         for (host, port) in hosts_and_ports(member) {
             match host.parse::<IpAddr>() {
                 Ok(ip) => addresses.push(SocketAddr::new(ip.to_canonical(), port)),
-                Err(_name) => addresses
-                    .extend(self.lock().get(host).into_iter().flatten().map(|ip| SocketAddr::new(*ip, port))),
+                Err(_name) => addresses.extend(
+                    self.lock()
+                        .get(host)
+                        .into_iter()
+                        .flat_map(|it| &it.addresses)
+                        .map(|ip| SocketAddr::new(*ip, port)),
+                ),
             }
         }
         addresses
+    }
+
+    /// Whether a member has no address only because a first lookup has not ended.
+    pub(super) fn is_awaited(&self, member: &Member) -> bool {
+        hosts_and_ports(member)
+            .all(|(host, _)| host.parse::<IpAddr>().is_err() && !self.lock().contains_key(host))
     }
 
     /// Resolves the host names of the members until the log ends. After a failure, the last addresses stay.
@@ -71,25 +90,27 @@ impl Hosts {
             known.retain(|name, _| names.contains(name));
             counters
                 .unresolved_hosts
-                .store(known.values().filter(|it| it.is_empty()).count() as u64, Relaxed);
+                .store(known.values().filter(|it| it.is_failing).count() as u64, Relaxed);
         }
     }
 
     pub(super) fn set(&self, host: String, addresses: Vec<IpAddr>) {
-        let was_resolved = self.lock().get(&host).map(|known| !known.is_empty());
-        match (was_resolved, addresses.is_empty()) {
-            (Some(_), true) => return,
-            (None, true) => {
+        let mut known = self.lock();
+        let resolved = known.entry(host.clone()).or_default();
+        match (std::mem::replace(&mut resolved.is_failing, addresses.is_empty()), addresses.is_empty()) {
+            (false, true) => {
                 let help = "add the name to DNS, or write an IP address in `addresses` of its [node]";
-                warn!(host, help, "host name of a member does not resolve; DNS answers lack this address");
+                warn!(host, help, last = ?resolved.addresses, "host name of a member does not resolve");
             }
-            (Some(false), false) => info!(host, "host name of a member resolves"),
-            (None | Some(true), false) => {}
+            (true, false) => info!(host, "host name of a member resolves"),
+            _ => {}
         }
-        self.lock().insert(host, addresses);
+        if !addresses.is_empty() {
+            resolved.addresses = addresses;
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Vec<IpAddr>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Resolved>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

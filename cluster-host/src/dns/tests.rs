@@ -180,9 +180,32 @@ fn unknown_members_are_servfail_and_blank_no_other_service() {
     for name in Vec::from_iter(zone.snapshot.members.keys().cloned()) {
         Arc::make_mut(&mut zone.snapshot.members[&name]).since += AGE;
     }
-    assert_eq!(ask(&zone, "web dead failing"), "10.0.0.1 ServFail NXDomain");
+    zone.add_down("named", "second@10.0.0.6", ReasonCode::Unreachable);
+    assert_eq!(ask(&zone, "web dead named failing"), "10.0.0.1 ServFail ServFail NXDomain");
     zone.snapshot.is_isolated = true;
     assert_eq!(ask(&zone, "failing other"), "ServFail ServFail");
+}
+
+#[test]
+fn a_member_that_drains_shows_that_the_daemon_has_a_network() {
+    let mut zone = Zone::default();
+    zone.add_down("web", "absent@10.0.0.1", ReasonCode::Unanswered);
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "ServFail");
+    zone.add("web", "draining@10.0.0.2", &[]).state = MemberState::Leaving;
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "NXDomain");
+}
+
+#[test]
+fn an_answer_waits_for_the_first_lookup_of_a_host_name_and_then_keeps_its_last_address() {
+    let mut zone = with_members(1);
+    zone.add("web", "named@web.example", &[]);
+    assert_eq!(zone.ask("web.service.consul", RecordType::A), "ServFail");
+    for (found, expected) in
+        [(None, "10.0.0.0"), (Some([10, 0, 0, 1]), "10.0.0.0, 10.0.0.1"), (None, "10.0.0.0, 10.0.0.1")]
+    {
+        zone.hosts.set("web.example".to_owned(), Vec::from_iter(found.map(Into::into)));
+        assert_eq!(zone.ask("web.service.consul", RecordType::A), expected);
+    }
 }
 
 #[test]

@@ -26,14 +26,19 @@ impl Filter {
         }
     }
 
-    /// Returns why the members of the hook are unknown, if no other node of its topologies is up.
-    pub(super) fn unknown(&self, snapshot: &Snapshot, now: SystemTime) -> Option<Unknown> {
+    /// Returns why the members of the hook are unknown. While the hook `is_starting`, it needs an answer of each
+    /// topology. Later, the local node is enough, because the last survivor must remove the others from its file.
+    pub(super) fn unknown(&self, snapshot: &Snapshot, is_starting: bool, now: SystemTime) -> Option<Unknown> {
         let is_named =
             |name: &TopologyName| self.topologies.as_ref().is_none_or(|it| it.contains(name.as_str()));
-        let is_selected =
-            |member: &&Member| member.topologies.iter().any(|topology| is_named(&topology.name));
+        let is_selected = |member: &&Member| {
+            (member.is_self && !is_starting)
+                || member.topologies.iter().any(|topology| is_named(&topology.name))
+        };
         let members = || snapshot.members.values().map(AsRef::as_ref).filter(is_selected);
-        if members().any(Member::is_up) { None } else { Unknown::of(snapshot, is_named, members(), now) }
+        let is_complete = snapshot.topologies.iter().all(|(name, status)| status.answered || !is_named(name));
+        let has_answer = members().any(Member::is_up) && (is_complete || !is_starting);
+        Unknown::of(snapshot, is_named, members(), has_answer, now)
     }
 
     pub(super) fn matches(&self, event: &Event) -> bool {

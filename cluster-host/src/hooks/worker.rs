@@ -24,7 +24,7 @@ use crate::{clock, config::HookConfig, status::HostStatus};
 
 /// Number of times that `debounce` may pass before the hook runs in spite of further events.
 const DEBOUNCES_MAX: u32 = 10;
-/// Time after the start of a hook in which the local node alone is not a list, while the other members are unknown.
+/// Longest time that the first run of a hook waits for the answer of each topology.
 const FIRST_LIST_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Worker {
@@ -194,10 +194,8 @@ impl Worker {
                 }
             }
             let ((cursor, snapshot), now) = (self.ctx.log.latest(), clock::now());
-            // The last survivor of a cluster must be able to remove the others from its file.
-            let is_alone = snapshot.up().any(|member| member.is_self)
-                && self.started.is_none_or(|started| now.instant >= started + FIRST_LIST_MAX);
-            let Some(unknown) = self.spec.filter.unknown(&snapshot, now.wall).filter(|_| !is_alone) else {
+            let is_starting = self.started.is_some_and(|started| now.instant < started + FIRST_LIST_MAX);
+            let Some(unknown) = self.spec.filter.unknown(&snapshot, is_starting, now.wall) else {
                 self.subscription = self.ctx.log.subscribe(Start::After(cursor));
                 let reason =
                     if self.started.is_some() { "the hook has started" } else { "the members have changed" };

@@ -7,12 +7,13 @@ use std::time::{Duration, SystemTime};
 use cluster_client::MemberFilter;
 use cluster_core::{Member, MemberState, Reason, ReasonCode, Snapshot, TopologyName};
 
-/// Time in which the other members answer after the first one, when the network has returned.
-const RETURN_MAX: Duration = Duration::from_secs(2);
+/// Longest pause between the first answers of two members, after a start or an isolation, and longest time for all.
+const RETURN_PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETURN_MAX: Duration = Duration::from_secs(5);
 /// Time in which all members become silent, when the network has failed. It is twice the default interval of gossip.
 const SILENCE_SPREAD_MAX: Duration = Duration::from_secs(10);
 
-/// Why members may be up although the daemon shows none.
+/// Why members may be up although the daemon does not show them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unknown {
     #[error("topology {0} has not answered yet")]
@@ -24,14 +25,22 @@ pub(crate) enum Unknown {
 }
 
 impl Unknown {
-    /// Returns why it is unknown whether one of some `members` is up, or one that `topologies` could report. Call it
-    /// if none of them is up.
+    /// Returns why it is unknown which of some `members` are up, or which ones `topologies` report. If the caller
+    /// `has_answer` with some of them, that is enough, except while the members are returning one after the other.
     pub(crate) fn of<'a>(
         snapshot: &Snapshot,
         topologies: impl Fn(&TopologyName) -> bool,
         mut members: impl Iterator<Item = &'a Member>,
+        has_answer: bool,
         now: SystemTime,
     ) -> Option<Self> {
+        let is_recent = |member: &Member, time| now.duration_since(member.since).is_ok_and(|age| age < time);
+        let reached = || snapshot.members.values().filter(|member| is_reached(member));
+        let is_returning = reached().all(|it| is_recent(it, RETURN_MAX))
+            && reached().any(|it| is_recent(it, RETURN_PAUSE_MAX));
+        if has_answer && !is_returning {
+            return None;
+        }
         if let Some((name, _)) =
             snapshot.topologies.iter().find(|(name, it)| !it.answered && topologies(name))
         {
@@ -40,30 +49,43 @@ impl Unknown {
         if snapshot.is_isolated {
             return Some(Self::Isolated);
         }
-        let is_recent = |member: &Member, time| now.duration_since(member.since).is_ok_and(|age| age < time);
-        let has_network = snapshot.up().any(|member| !member.is_self && !is_recent(member, RETURN_MAX));
-        members.find_map(|member| match member.reason.as_ref().map(Reason::code) {
-            None if member.state == MemberState::Discovered => Some(Self::Pending),
-            Some(Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent))
-                if !has_network =>
+        let is_alone = reached().next().is_none();
+        members.find_map(|member| match (member.state, code(member)) {
+            _ if member.is_self => None,
+            (MemberState::Discovered, _) if member.reason.is_none() => Some(Self::Pending),
+            (MemberState::Discovered, Some(ReasonCode::NotReady)) if is_returning => Some(Self::Pending),
+            (_, Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent))
+                if is_returning =>
             {
+                Some(Self::Pending)
+            }
+            (_, Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent)) if is_alone => {
                 Some(Self::Isolated)
             }
-            Some(Some(ReasonCode::Silent)) if is_recent(member, SILENCE_SPREAD_MAX) => Some(Self::Isolated),
+            (_, Some(ReasonCode::Silent)) if is_recent(member, SILENCE_SPREAD_MAX) => Some(Self::Isolated),
             _ => None,
         })
     }
 
-    /// Returns why the members of a filter are unknown, unless it selects one besides the local node.
+    /// Returns why the members of a filter are unknown. The local node alone is no answer.
     pub(crate) fn of_filter(snapshot: &Snapshot, filter: &MemberFilter, now: SystemTime) -> Option<Self> {
         let others = || snapshot.members.values().map(AsRef::as_ref).filter(|member| !member.is_self);
-        if others().any(|member| filter.matches(member)) {
-            return None;
-        }
         let mut in_any_state = filter.clone();
         in_any_state.states.clear();
         let topologies =
             |name: &TopologyName| filter.topologies.is_empty() || filter.topologies.contains(name);
-        Self::of(snapshot, topologies, others().filter(|member| in_any_state.matches(member)), now)
+        let (members, has_answer) =
+            (others().filter(|it| in_any_state.matches(it)), others().any(|it| filter.matches(it)));
+        Self::of(snapshot, topologies, members, has_answer, now)
     }
+}
+
+/// Whether the state of another member shows that the daemon has a network.
+fn is_reached(member: &Member) -> bool {
+    let lives = matches!(member.state, MemberState::Up | MemberState::Leaving);
+    !member.is_self && (lives || code(member) == Some(ReasonCode::CheckFailed))
+}
+
+fn code(member: &Member) -> Option<ReasonCode> {
+    member.reason.as_ref().and_then(Reason::code)
 }

@@ -494,9 +494,9 @@ impl Peer {
         is_over && now.saturating_duration_since(latest.at) < EARLIER_IGNORED_FOR
     }
 
-    /// Whether the heartbeats come from a daemon, not from libcluster.
+    /// Whether the heartbeats come from the daemon of a node, not from libcluster or a watcher.
     fn is_daemon(&self) -> bool {
-        self.incarnation.is_some() && !self.has_left
+        self.incarnation.is_some() && !self.has_left && !is_watcher(self.node.name())
     }
 }
 

@@ -1,7 +1,8 @@
 //! Watchers. A *watcher* is a daemon without a node, such as that of a proxy.
 //!
 //! It takes part under a reserved name, so that the other daemons learn its address and send it their heartbeats.
-//! No daemon reports such a name as a node, and libcluster never receives it.
+//! No daemon reports such a name as a node, and libcluster never receives it. A watcher sends no member list, because
+//! that would merge the clusters that it watches.
 
 use std::hash::{BuildHasher as _, RandomState};
 

@@ -970,6 +970,19 @@ fn the_daemon_is_cut_off() {
 }
 
 #[test]
+fn the_daemon_is_cut_off_twice_within_a_minute() {
+    let mut cluster = Scenario::with_detector(NONE, false, "a/1 b/1");
+    for _outage in 0..2 {
+        cluster.conclude("a/1", Unreachable);
+        cluster.conclude("b/1", Unreachable);
+        cluster.wait(5);
+        cluster.answer_probes("a/1 b/1");
+        cluster.check("a b");
+        cluster.wait(5);
+    }
+}
+
+#[test]
 fn a_node_is_cut_off_for_2_s_in_each_5_s() {
     let mut cluster = Scenario::with_detector(NONE, false, "a/1");
     let mut states = String::new();

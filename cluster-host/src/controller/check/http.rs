@@ -65,7 +65,9 @@ impl HttpCheck {
         let mut url =
             Url::parse(&format!("{}://{host}{}", self.url.scheme(), &self.url[Position::BeforePath..]))
                 .map_err(|error| anyhow!("the header host is not valid: {error}"))?;
-        let origins = [url.origin(), self.url.origin()];
+        let mut with_port = url.clone();
+        with_port.set_port(self.url.port_or_known_default()).unwrap_or_default();
+        let origins = [url.origin(), with_port.origin(), self.url.origin()];
         for _ in 0..=REDIRECTS_MAX {
             let Response { status, location, connection } = self.send(&url, headers.clone()).await?;
             if !status.is_success() && !status.is_redirection() {
