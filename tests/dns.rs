@@ -61,6 +61,33 @@ fn serve(address: &str, port: u16) -> Arc<Mutex<Vec<TcpStream>>> {
     connections
 }
 
+#[test]
+#[ignore = "needs knotd"]
+fn a_restart_with_several_names_makes_no_member_leave() {
+    let knot = Knot::start(&[("example.", "eu 60 A 127.0.0.2\nus 60 A 127.0.0.3")]);
+    let plugins = Plugins::with(&[DNS]);
+    let config = format!(
+        "node.name = \"app@127.0.0.1\"\n[topologies.t]\nstrategy = \"dns\"\nconnect = \"none\"\nprune.leaving = true\n\
+         config = {{ query = [\"us.example\", \"eu.example\"], nameservers = [\"{}\"] }}",
+        knot.address()
+    );
+    let mut host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_up(&["app@127.0.0.1", "app@127.0.0.2", "app@127.0.0.3"]);
+    for causes in [serde_json::json!([]), serde_json::json!(["no_nodes"])] {
+        if causes[0].is_string() {
+            knot.change("example.", &["us 60 A"], &[]);
+        }
+        host.terminate();
+        host.restart_with_state();
+        host.wait_topology("t", "the answers of both names", |topology| {
+            let missing = topology["missing"].as_array().unwrap().iter().map(|node| node["cause"].clone());
+            missing.collect::<serde_json::Value>() == causes
+        });
+        let events = crate::host::outcome(&host.cli("events --since 0")).1;
+        assert!(!events.contains("leaving"), "{events}");
+    }
+}
+
 /// A node leaves when its DNS record is removed, and returns with the record.
 #[test]
 #[ignore = "needs knotd"]

@@ -79,8 +79,8 @@ impl Discovery {
             self.views.clear();
         }
         // An unknown part must be reported first. Otherwise, its nodes could be missing from the reports of
-        // the other parts.
-        self.views.sort_by_key(|view| view.completeness == Completeness::Complete);
+        // the other parts. Empty parts are last, so that restored nodes count as theirs, and stay for `prune.hold`.
+        self.views.sort_by_key(|view| (view.completeness == Completeness::Complete, view.nodes.is_empty()));
         DiscoveryResult {
             views: self.views,
             reason: join_reasons(self.reasons),

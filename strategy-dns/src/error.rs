@@ -63,6 +63,9 @@ pub(crate) enum LookupError {
     /// The name is a Service of Kubernetes with a cluster IP.
     #[error("the Service {} is not headless: its name has a virtual address, and not those of its pods", .0.to_ascii())]
     NotHeadless(Name),
+    /// A domain of the search list answers each name with the same records.
+    #[error("{} has only the records of a wildcard", .0.to_ascii())]
+    Wildcard(Name),
 }
 
 impl ServerError {
@@ -121,6 +124,7 @@ impl LookupError {
                 "check the spelling; a headless Service has no name while no pod is ready, unless \
                  publishNotReadyAddresses is true",
             ),
+            Self::Wildcard(_) => reason.with_help("to use these records, write the complete name"),
             Self::NotHeadless(_) => reason.with_help(
                 "create a second Service with `clusterIP: None` and the same selector, and use its name",
             ),

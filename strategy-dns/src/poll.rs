@@ -83,6 +83,13 @@ impl Poller {
         let DiscoveryResult { mut views, reason, note, ttl } = result?;
         self.ttl = ttl.unwrap_or_default();
         self.log_change(&views);
+        // A node that has moved to another name, or that was restored, must not be missing before its name is reported.
+        if views.len() > 1 {
+            for mut view in views.iter().filter(|view| view.completeness == Completeness::Complete).cloned() {
+                view.completeness = Completeness::Partial;
+                ctx.report(view)?;
+            }
+        }
         let last = ttl.and_then(|_| views.pop());
         for view in views {
             ctx.report(view)?;
@@ -135,7 +142,9 @@ impl Poller {
     async fn look_up(&self, resolver: &Resolver, query: &Query, history: &mut History) -> Lookup {
         let is_service = self.coverage == Coverage::Service;
         let candidates = resolver.search.candidates(query.domain.name(), is_service);
-        let mut lookup = resolver.lookup(candidates, self.naming.types(), history.name.as_ref()).await;
+        let mut lookup = resolver
+            .lookup(query.domain.name(), candidates, self.naming.types(), history.name.as_ref())
+            .await;
         if lookup.name.is_some() && lookup.name != history.name {
             *history = History { name: lookup.name.clone(), selections: BTreeMap::new() };
         }

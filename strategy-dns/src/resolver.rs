@@ -18,6 +18,9 @@ use crate::{
 /// Maximum number of names, or of targets of one name, that are looked up at the same time.
 pub(crate) const CONCURRENT_LOOKUPS_MAX: usize = 8;
 
+/// Label that no zone is expected to have.
+const INVENTED_LABEL: &str = "cluster-host-wildcard-test";
+
 /// Resolver for one lookup of all names.
 #[derive(Debug)]
 pub(crate) struct Resolver {
@@ -53,21 +56,27 @@ enum QueryResult {
 }
 
 impl Resolver {
-    /// Looks up the records of the first candidate that has any.
+    /// Looks up the records of the first candidate that has any. A wildcard counts only for the name as it is `written`.
     ///
     /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is
     /// `in_use`, the name that had the records before: a later name belongs to other nodes. If no name has
     /// records, an error of any name fails the lookup.
     pub(crate) async fn lookup(
         &self,
+        written: &Name,
         candidates: Vec<Name>,
         kinds: &[RecordType],
         in_use: Option<&Name>,
     ) -> Lookup {
-        let (mut failures, mut tried) = (Vec::new(), Vec::new());
+        let (mut failures, mut tried, mut wildcards) = (Vec::new(), Vec::new(), Vec::new());
         let (mut denied_by, mut exists) = (None, false);
         for candidate in candidates {
             let mut lookup = self.lookup_absolute(&candidate, kinds).await;
+            let is_guess = in_use != Some(&candidate) && !candidate.eq_ignore_root(written);
+            if is_guess && self.is_wildcard(&lookup, kinds).await {
+                wildcards.push(LookupError::Wildcard(candidate));
+                continue;
+            }
             if lookup.name.is_some() || in_use == Some(&candidate) {
                 if lookup.name.is_none() && !lookup.has_failed() {
                     lookup.found = no_records(kinds);
@@ -87,7 +96,19 @@ impl Resolver {
         let found = no_records(if failures.is_empty() { kinds } else { &[] });
         let missing = denied_by.filter(|_| !exists);
         failures.extend(missing.map(|server| LookupError::NoSuchName { tried, server, found: None }));
-        Lookup { found, failures, ..Lookup::default() }
+        Lookup { found, failures, skipped: wildcards, ..Lookup::default() }
+    }
+
+    /// Whether an invented name next to that of a lookup has the same records (RFC 4592).
+    async fn is_wildcard(&self, lookup: &Lookup, kinds: &[RecordType]) -> bool {
+        let Some(Ok(invented)) =
+            lookup.name.as_ref().map(|name| name.base_name().prepend_label(INVENTED_LABEL))
+        else {
+            return false;
+        };
+        let other = self.lookup_absolute(&invented, kinds).await;
+        let others: Vec<_> = other.found.values().flat_map(|records| &records.data).collect();
+        lookup.found.values().flat_map(|records| &records.data).all(|data| others.contains(&data))
     }
 
     /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless. Such a Service has

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{damping::Damping, evidence::Probe};
 use crate::{
     member::Member,
-    node::Node,
+    node::{Node, Readiness},
     observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
     time::{Now, later},
@@ -29,8 +29,8 @@ pub(super) struct Record {
     damping: Damping,
     /// Until when the start from before a restart of the daemon counts as living.
     saved_until: Option<Instant>,
-    /// Whether the heartbeats are ignored until then, because they come from an earlier start.
-    has_earlier_heartbeats: bool,
+    /// Whether the heartbeats are ignored until then, because they come from an earlier start, or from a third node.
+    ignores_heartbeats: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -76,8 +76,14 @@ impl Record {
     /// Each carrier has already chosen between starts that overlap (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&Node>) {
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
-        self.has_earlier_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
-        let heartbeat = heartbeat.filter(|_| !self.has_earlier_heartbeats);
+        // Gossip reports a node in the list of a third one as not ready, until it has proof.
+        let is_awaited = matches!(self.last, LastResult::None | LastResult::Answered);
+        let is_hearsay = |it: &Node| {
+            is_awaited && it.readiness() == Readiness::NotReady && it.incarnation() == self.incarnation()
+        };
+        self.ignores_heartbeats =
+            self.saved_until.is_some() && heartbeat.is_some_and(|it| is_earlier(it) || is_hearsay(it));
+        let heartbeat = heartbeat.filter(|_| !self.ignores_heartbeats);
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
         let current = heartbeat.filter(|_| has_changed || self.heartbeat == self.description);
@@ -188,7 +194,7 @@ impl Record {
 
     /// Returns when the damping of the member ends, or an earlier start replaces the saved one.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let saved_until = self.saved_until.filter(|_| self.has_earlier_heartbeats);
+        let saved_until = self.saved_until.filter(|_| self.ignores_heartbeats);
         self.damping.poll_timeout().into_iter().chain(saved_until).min()
     }
 

@@ -36,7 +36,11 @@ impl Filter {
                 || member.topologies.iter().any(|topology| is_named(&topology.name))
         };
         let members = || snapshot.members.values().map(AsRef::as_ref).filter(is_selected);
-        let is_complete = snapshot.topologies.iter().all(|(name, status)| status.answered || !is_named(name));
+        // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
+        let has_member =
+            |name: &TopologyName| members().any(|it| it.topologies.iter().any(|of| of.name == *name));
+        let is_complete =
+            snapshot.topologies.iter().all(|(name, it)| it.answered || !is_named(name) || has_member(name));
         let has_answer = members().any(Member::is_up) && (is_complete || !is_starting);
         Unknown::of(snapshot, is_named, members(), has_answer, now)
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_client::Topology;
-use cluster_core::{ConnectionState, Member, MemberState, NodeName, Snapshot};
+use cluster_core::{ConnectionState, Member, MemberState, NodeName, ReasonCode, Snapshot};
 
 use crate::config::{Config, ReadyConfig};
 
@@ -114,8 +114,12 @@ impl ReadinessInputs<'_> {
     /// Returns why the local node is not up. Its own reason may contain names and addresses.
     fn node_problem(&self) -> Option<&'static str> {
         let member = self.node.and_then(|name| self.snapshot.members.get(name));
+        let code = member.and_then(|member| member.reason.as_ref()?.code());
         match member.map(|member| member.state) {
             Some(MemberState::Up) => None,
+            Some(MemberState::Leaving) if code == Some(ReasonCode::Terminating) => {
+                Some("the source of the local node has removed it, or reports that it will end")
+            }
             Some(MemberState::Leaving) => Some("the local node is draining"),
             Some(MemberState::Down) => Some("the local node is down"),
             Some(MemberState::Discovered) | None => Some("the local node is not up yet"),

@@ -37,7 +37,7 @@ impl Unknown {
         let is_recent = |member: &Member, time| now.duration_since(member.since).is_ok_and(|age| age < time);
         let reached = || snapshot.members.values().filter(|member| is_reached(member));
         let is_returning = reached().all(|it| is_recent(it, RETURN_MAX))
-            && reached().any(|it| is_recent(it, RETURN_PAUSE_MAX));
+            && reached().any(|it| it.is_up() && is_recent(it, RETURN_PAUSE_MAX));
         if has_answer && !is_returning {
             return None;
         }

@@ -99,14 +99,15 @@ fn the_search_ends_if_the_name_in_use_fails() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn a_wildcard_is_used_only_until_an_earlier_name_has_answered() {
-    let knot = Knot::start(&[("a.example.", ""), ("b.example.", "* 60 A 127.0.0.9")]);
+fn a_wildcard_of_a_search_domain_is_never_used() {
+    let knot = Knot::start(&[("api.", ""), ("a.example.", ""), ("b.example.", "* 60 A 127.0.0.9")]);
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
     fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example b.example\n", knot.port()))
         .unwrap();
     let topology = start(&file, "api");
-    topology.wait_complete(&["app@127.0.0.9"]);
+    topology.wait_complete(&[]);
+    start(&file, "api.b.example").wait_complete(&["app@127.0.0.9"]);
     // First the name does not exist, and then it has no address.
     for remaining in [&[][..], &["api 60 TXT other"]] {
         knot.change("a.example.", &[], &["api 60 A 127.0.0.2"]);

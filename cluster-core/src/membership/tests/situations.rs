@@ -970,6 +970,18 @@ fn the_daemon_is_cut_off() {
 }
 
 #[test]
+fn the_daemon_restarts_and_first_receives_the_list_of_a_seed() {
+    let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1");
+    cluster.restart();
+    cluster.report(Report::Reset(View::partial([])));
+    cluster.beat("a/1? b/1?");
+    cluster.check("a b");
+    cluster.answer_probes("a/1");
+    cluster.conclude("b/1", Unanswered);
+    cluster.check("a b:down");
+}
+
+#[test]
 fn the_daemon_is_cut_off_twice_within_a_minute() {
     let mut cluster = Scenario::with_detector(NONE, false, "a/1 b/1");
     for _outage in 0..2 {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_client::{Client, Error as ClientError, Members, Reload, Topology};
 use cluster_core::{
     ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
-    TopologyName,
+    ReasonCode, TopologyName,
 };
 use cluster_sdk::Check;
 
@@ -252,6 +252,15 @@ impl DaemonState {
         };
         if node.state == MemberState::Up {
             return Check::pass("local node", format!("{} is up", node.name));
+        }
+        if node.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Terminating) {
+            let details =
+                format!("{} is leaving: its source has removed it, or reports that it will end", node.name);
+            return Check::warn(
+                "local node",
+                details,
+                "if the node must stay, add it to the source of its topology",
+            );
         }
         if node.state == MemberState::Leaving {
             return Check::warn(
