@@ -140,7 +140,8 @@ impl Topology {
 
     /// Handles the report of the local node by a part.
     fn confirm_local(&mut self, local: &Node, part: usize) {
-        self.is_local_leaving = local.is_leaving();
+        // A registry only returns the description that the local node has announced.
+        self.is_local_leaving = local.is_leaving() && !self.spec.has_heartbeats;
         self.local_parts |= 1 << part;
         self.departures.handle_local_listed(part);
     }
