@@ -16,6 +16,13 @@ pub(crate) const READ_ONLY_HELP: &str =
 
 /// Returns the reason for an error while doing something, such as "connecting to PostgreSQL".
 pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
+    if tls_error(err).is_some_and(is_unknown_self_signed) {
+        return Reason::new(
+            "the certificate of the server is self-signed or that of a CA, and is not trusted",
+        )
+        .context(doing)
+        .with_help("set ca_file or sslrootcert to a file with the certificate of the server");
+    }
     let reason = match err.as_db_error() {
         Some(err) => Reason::new(err.message()),
         None => Reason::from_error(err),
@@ -46,6 +53,13 @@ fn lacks_algorithm(err: &rustls::Error) -> bool {
                     | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
             )
     )
+}
+
+/// Whether the server uses a CA certificate as its own, as `openssl req -x509` creates it. rustls has no
+/// variant for this error of webpki, and does not export its type.
+fn is_unknown_self_signed(err: &rustls::Error) -> bool {
+    matches!(err, rustls::Error::InvalidCertificate(CertificateError::Other(cause))
+        if format!("{cause:?}").contains("CaUsedAsEndEntity"))
 }
 
 fn help(err: &Error) -> Option<&'static str> {

@@ -1,108 +1,68 @@
-//! Selects one of the hosts in `url`, and watches the others.
+//! Selects one address of the hosts in `url`, and compares it with the others.
 //!
-//! A connection to a former primary works as well as one to its successor. So only the other hosts show that the
-//! nodes are split. Each of them has its own connection, because a query costs less than a login.
+//! A connection to a former primary works as well as one to its successor. So only the other addresses show that
+//! the nodes are split.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
+use std::{cell::RefCell, rc::Rc};
 
 use cluster_sdk::{Check, Reason, Result};
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep, timeout, timeout_at},
-};
-use tokio_postgres::{Error, Row};
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     connection::{Channels, Connection},
     error,
+    observation::{Login, Observation, State, examine},
     options::PostgresConfig,
-    settings::{Server, Settings},
-    timeline::{Age, History, Identity, OLDER_AFTER, Primary},
+    settings::Settings,
+    survey::{Survey, Watcher},
+    timeline::{Age, Endpoint, History, Identity, OLDER_AFTER, Primary},
 };
 
-/// Time for which the other hosts are awaited when one accepts writes. A frozen host causes this delay.
-const OTHERS_WITHIN: Duration = Duration::from_secs(1);
-/// Time for a connection to one host, and for its answer. It ends before the time limit of the SDK.
-const ANSWER_WITHIN: Duration = Duration::from_secs(4);
-
-/// By default, each role may call these functions. The timeline of `pg_control_checkpoint` would be late: it
-/// changes only with the first checkpoint after a promotion.
-const IDENTITY: &str = "SELECT system_identifier, pg_postmaster_start_time() AS started_at,
-        ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint AS timeline
-    FROM pg_control_system()";
+const GRANT_HELP: &str = "grant EXECUTE on pg_control_system and pg_current_wal_lsn to the user in url";
 
 /// Hosts of one connection.
 #[derive(Debug)]
 pub(crate) struct Hosts {
-    /// `HOST:PORT` of each host.
-    names: Vec<String>,
-    own: Primary,
+    own: Endpoint,
     history: History,
     age: Age,
-    /// Other hosts that accepted writes at their last answer.
-    others: Primaries,
-    /// Those of them that were other servers at the last review.
-    rivals: Vec<Primary>,
+    survey: Rc<RefCell<Survey>>,
+    /// Failed checks for the other servers that accepted writes at the last review.
+    rivals: Vec<Check>,
     /// The tasks end with this value.
     _watchers: JoinSet<()>,
-}
-
-type Primaries = Rc<RefCell<BTreeMap<usize, Primary>>>;
-
-/// Answers of the hosts to the first connections.
-#[derive(Default)]
-struct Survey {
-    connections: BTreeMap<usize, Connection>,
-    primaries: Vec<Primary>,
-    failures: BTreeMap<usize, Reason>,
-}
-
-/// Task that watches another host.
-struct Watcher {
-    host: usize,
-    config: PostgresConfig,
-    channels: Channels,
-    others: Primaries,
 }
 
 impl Hosts {
     /// Connects to the preferred host.
     pub(crate) async fn connect(config: &PostgresConfig, channels: &Channels) -> Result<(Self, Connection)> {
         let settings = Settings::read(config)?;
-        let Survey { mut connections, primaries, failures } =
-            survey(&settings, channels, &config.history).await;
-        let chosen =
-            Primary::preferred(&primaries).and_then(|own| Some((own, connections.remove(&own.host)?)));
+        let login = Login { settings: &settings, channels, plain_hosts: &config.plain_hosts };
+        let (survey, mut connections) = Survey::take(login, &config.history).await;
+        let primaries: Vec<_> = survey.observations.values().filter_map(Observation::primary).collect();
+        let best = Primary::preferred(&primaries);
+        let standby = connections.keys().next().copied().filter(|_| !settings.needs_primary);
+        let chosen = best.map(|it| it.endpoint).or(standby).and_then(|own| connections.remove_entry(&own));
         let Some((own, connection)) = chosen else {
-            return Err(Reason::join(failures.into_values())
-                .unwrap_or_else(|| "url has no host".into())
-                .into());
+            let reasons = survey.observations.values().map(|it| {
+                let refusal = Reason::new(format!("PostgreSQL at {} does not allow writes", it.name));
+                it.failure().cloned().unwrap_or_else(|| refusal.with_help(error::READ_ONLY_HELP))
+            });
+            return Err(Reason::join(reasons).unwrap_or_else(|| "url has no host".into()).into());
         };
-        let others = primaries.into_iter().filter(|it| *it != own).map(|it| (it.host, it));
-        let others = Rc::new(RefCell::new(others.collect()));
-        let mut watchers = JoinSet::new();
-        for host in (0..settings.servers.len()).filter(|host| *host != own.host) {
-            let watcher = Watcher {
-                host,
-                config: config.clone(),
-                channels: channels.clone(),
-                others: Rc::clone(&others),
-            };
-            watchers.spawn_local(watcher.run(connections.remove(&host)));
+        let (survey, mut watchers) = (Rc::new(RefCell::new(survey)), JoinSet::new());
+        for (host, server) in settings.servers.iter().enumerate() {
+            if host != own.host || server.needs_lookup() {
+                let (config, channels, survey) = (config.clone(), channels.clone(), Rc::clone(&survey));
+                let kept = connections.extract_if(.., |endpoint, _| endpoint.host == host).collect();
+                watchers.spawn_local(Watcher { host, own, config, channels, survey }.run(kept));
+            }
         }
-        let mut hosts = Self {
-            names: settings.servers.iter().map(name).collect(),
-            own,
-            history: config.history.clone(),
-            age: Age::Newest,
-            others,
-            rivals: Vec::new(),
-            _watchers: watchers,
-        };
-        if let Err(refusal) = hosts.admit(own) {
-            let reasons = [refusal.clone()].into_iter().chain(failures.into_values());
-            return Err(Reason::join(reasons).unwrap_or(refusal).into());
+        let history = config.history.clone();
+        let mut hosts =
+            Self { own, history, age: Age::Newest, survey, rivals: Vec::new(), _watchers: watchers };
+        if let Some(best) = best {
+            hosts.admit(best)?;
         }
         if let Age::Accepted { newest } = hosts.age {
             tracing::warn!(host = hosts.describe(own), newest, "older timeline is used");
@@ -114,158 +74,130 @@ impl Hosts {
     /// host.
     pub(crate) async fn review(&mut self, connection: &Connection) -> Result<(), Reason> {
         self.rivals.clear();
-        if self.others.borrow().is_empty() {
+        if !self.is_contested() {
             return Ok(());
         }
         // A pooler can replace the server without closing the connection.
-        let own = examine(self.own.host, connection).await?;
-        let all: Vec<_> = self.others.borrow().values().copied().chain(own).collect();
+        let state = examine(self.own, connection).await;
+        let state = state.map_err(|err| error::reason("reading the state of the server", &err))?;
+        self.survey.borrow_mut().observations.entry(self.own).and_modify(|own| own.state = state);
+        let mut all: Vec<_> =
+            self.survey.borrow().observations.values().filter_map(Observation::primary).collect();
+        let own = all.iter().copied().find(|it| it.endpoint == self.own);
+        // A node that starts now does not find this address, so only a later timeline justifies it.
+        if let Some(own) = own.filter(|_| self.survey.borrow().has_moved)
+            && all.iter().any(|other| *other != own && !own.is_newer_than(*other))
+        {
+            all.retain(|other| *other != own);
+        }
         let Some(best) = Primary::preferred(&all) else { return Ok(()) };
         self.admit(best)?;
         let Some(own) = own.filter(|own| own.is_same_server(best)) else {
-            let (from, to) = (self.describe(self.own), self.describe(best));
+            let (from, to) = (self.describe(self.own), self.describe(best.endpoint));
             tracing::warn!(from, to, "changing to another primary");
             return Err(format!("{to} has precedence over {from}").into());
         };
-        self.own = own;
-        self.rivals = all.into_iter().filter(|other| !own.is_same_server(*other)).collect();
+        let rivals = all.into_iter().filter(|other| !own.is_same_server(*other));
+        self.rivals = rivals.map(|rival| self.rival_check(own, rival)).collect();
         Ok(())
     }
 
     pub(crate) fn checks(&self) -> Vec<Check> {
-        let (own, mut checks) = (self.describe(self.own), Vec::new());
-        if !self.rivals.is_empty() {
-            let rivals: Vec<_> = self.rivals.iter().map(|it| self.describe(*it)).collect();
-            checks.push(Check::fail(
-                "primary",
-                format!("several hosts accept writes: this node uses {own}, and not {}", rivals.join(", ")),
-                "stop the former primary, or make it a standby; a node that reaches only that host is in another cluster",
-            ));
-        }
+        let (survey, mut checks) = (self.survey.borrow(), self.rivals.clone());
         if let Age::Accepted { newest } = self.age {
+            let own = self.describe(self.own);
+            let (cause, fix) = self.successor(self.own);
             checks.push(Check::warn(
                 "timeline",
-                format!("this node uses {own}, although it has seen timeline {newest}"),
-                "start the promoted host; if you have restored a backup, restart the daemon to end this warning",
+                format!("this node uses {own}, although it has seen timeline {newest}{cause}"),
+                format!("{fix}; if you have restored a backup, restart the daemon to end this warning"),
             ));
         }
+        checks.extend(survey.failures().map(|reason| {
+            let fix = reason.help().unwrap_or("start that host, or remove it from url");
+            Check::warn(
+                "hosts",
+                format!("a host could not be compared: {reason}"),
+                format!("{fix}; if that host was promoted, this node uses a former primary"),
+            )
+        }));
+        checks.extend(survey.observations.values().filter_map(|it| it.fallback.clone()));
         checks
+    }
+
+    /// Whether another address accepts writes, or has a later timeline.
+    fn is_contested(&self) -> bool {
+        let survey = self.survey.borrow();
+        let mut others = survey.observations.iter().filter(|(endpoint, _)| **endpoint != self.own);
+        others.any(|(_, other)| other.primary().is_some()) || self.later_read_only(self.own).is_some()
     }
 
     /// Refuses a host that is older than the history allows.
     fn admit(&mut self, primary: Primary) -> Result<(), Reason> {
+        if let Some((later, _)) = self.later_read_only(primary.endpoint) {
+            self.history.handle_read_only(later);
+        }
         self.age = self.history.handle(primary, Instant::now());
         let Age::Refused { newest } = self.age else { return Ok(()) };
-        let (host, seconds) = (self.describe(primary), OLDER_AFTER.as_secs());
-        Err(Reason::new(format!("{host} is a former primary: this node has seen timeline {newest}"))
-            .with_help(format!(
-                "start the promoted host; otherwise, the former primary is used after {seconds} s"
-            )))
+        let (host, (cause, fix)) = (self.describe(primary.endpoint), self.successor(primary.endpoint));
+        let seconds = OLDER_AFTER.as_secs();
+        let refusal =
+            Reason::new(format!("{host} is a former primary: this node has seen timeline {newest}{cause}"))
+                .with_help(format!("{fix}; otherwise, the former primary is used after {seconds} s"));
+        let survey = self.survey.borrow();
+        let reasons = [&refusal].into_iter().chain(survey.failures()).cloned();
+        Err(Reason::join(reasons).unwrap_or(refusal))
     }
 
-    /// Returns `HOST:PORT (timeline 2)`.
-    fn describe(&self, primary: Primary) -> String {
-        let name = self.names.get(primary.host).map(String::as_str).unwrap_or_default();
-        let timeline = primary.identity.map(|it| format!(" (timeline {})", it.timeline));
-        format!("{name}{}", timeline.unwrap_or_default())
-    }
-}
-
-/// Connects to all hosts at the same time.
-async fn survey(settings: &Settings, channels: &Channels, history: &History) -> Survey {
-    let attempt = async |(host, server)| {
-        let connection = Connection::open(server, settings, channels.clone()).await?;
-        let primary = examine(host, &connection).await?;
-        Ok::<_, Reason>((connection, primary))
-    };
-    let servers = settings.servers.iter().enumerate();
-    let mut attempts: FuturesUnordered<_> =
-        servers.map(|it| Box::pin(async move { (it, attempt(it).await) })).collect();
-    let (mut survey, begin, mut deadline) = (Survey::default(), Instant::now(), None);
-    loop {
-        let next = match deadline {
-            Some(deadline) => timeout_at(deadline, attempts.next()).await.unwrap_or_default(),
-            None => attempts.next().await,
-        };
-        let Some(((host, server), result)) = next else { return survey };
-        let (connection, primary) = match result {
-            Ok(answer) => answer,
-            Err(reason) => {
-                survey.failures.insert(host, reason);
-                continue;
-            }
-        };
-        survey.connections.insert(host, connection);
-        let Some(primary) =
-            primary.or_else(|| (!settings.needs_primary).then_some(Primary { host, identity: None }))
-        else {
-            let reason = Reason::new(format!("PostgreSQL at {} does not allow writes", name(server)));
-            survey.failures.insert(host, reason.with_help(error::READ_ONLY_HELP));
-            continue;
-        };
-        survey.primaries.push(primary);
-        // A slow successor must not lose against a former primary that is fast.
-        let until =
-            if history.has_newer(primary) { begin + ANSWER_WITHIN } else { Instant::now() + OTHERS_WITHIN };
-        deadline = Some(deadline.map_or(until, |earlier: Instant| earlier.min(until)));
-    }
-}
-
-impl Watcher {
-    async fn run(self, mut connection: Option<Connection>) {
-        loop {
-            sleep(self.config.heartbeat_interval.get()).await;
-            let answer = timeout(ANSWER_WITHIN, self.examine(&mut connection)).await;
-            let primary = answer.unwrap_or_else(|late| Err(late.into())).unwrap_or_else(|err| {
-                tracing::debug!(position = self.host, %err, "another host does not answer");
-                None
-            });
-            match primary {
-                Some(primary) => self.others.borrow_mut().insert(self.host, primary),
-                None => self.others.borrow_mut().remove(&self.host),
-            };
+    /// Returns why the successor of a former primary is not used, as the end of a message, and the fix.
+    fn successor(&self, former: Endpoint) -> (String, &'static str) {
+        let survey = self.survey.borrow();
+        let is_unknown = |it: &&Observation| it.primary().is_some_and(|it| it.identity.is_none());
+        if let Some(Observation { name, .. }) = survey.observations.values().find(is_unknown) {
+            (format!("; {name} accepts writes, but does not show its timeline"), GRANT_HELP)
+        } else if let Some((_, host)) = self.later_read_only(former) {
+            (format!("; {host} is read-only"), "allow writes at the promoted host, or promote its standby")
+        } else {
+            (String::new(), "start the promoted host, or let this node log in there")
         }
     }
 
-    /// Examines the host. Only after an answer, `kept` has a connection.
-    async fn examine(&self, kept: &mut Option<Connection>) -> Result<Option<Primary>> {
-        let connection = if let Some(connection) = kept.take() {
-            connection
-        } else {
-            let settings = Settings::read(&self.config)?;
-            let Some(server) = settings.servers.get(self.host) else { return Ok(None) };
-            Connection::open(server, &settings, self.channels.clone()).await?
+    /// Returns the read-only copy of a server that has the latest timeline, if the server has an earlier one.
+    fn later_read_only(&self, endpoint: Endpoint) -> Option<(Identity, String)> {
+        let survey = self.survey.borrow();
+        let identity = survey.observations.get(&endpoint)?.identity()?;
+        let later = survey.observations.values().filter_map(|other| match other.state {
+            State::ReadOnly(Some(it)) if it.is_newer_than(identity) => Some((it, other.describe())),
+            _ => None,
+        });
+        later.max_by_key(|(it, _)| it.timeline)
+    }
+
+    fn rival_check(&self, own: Primary, rival: Primary) -> Check {
+        let (cause, fix) = match own.identity.zip(rival.identity) {
+            None => ("; their timelines cannot be compared".to_owned(), GRANT_HELP),
+            Some((own, rival)) if own.system != rival.system => (
+                format!(
+                    "; they are unrelated, with the system identifiers {} and {}",
+                    own.system, rival.system
+                ),
+                "name only one primary and its standbys in url",
+            ),
+            Some((own, rival)) if own.timeline == rival.timeline => (
+                "; they are copies with the same timeline".to_owned(),
+                "keep the host with the data that you need; stop the other one, or create it again as a standby",
+            ),
+            Some(_) => (String::new(), "stop the former primary, or make it a standby"),
         };
-        let primary = examine(self.host, &connection).await?;
-        *kept = Some(connection);
-        Ok(primary)
+        let (own, rival) = (self.describe(own.endpoint), self.describe(rival.endpoint));
+        Check::fail(
+            "primary",
+            format!("several hosts accept writes: this node uses {own}, and not {rival}{cause}"),
+            format!("{fix}; a node that reaches only the other host is in another cluster"),
+        )
     }
-}
 
-/// Returns a host as a primary, unless it refuses writes.
-async fn examine(host: usize, connection: &Connection) -> Result<Option<Primary>, Reason> {
-    let failed = |err| error::reason("reading the state of the server", &err);
-    let rows = connection.query("SELECT current_setting('transaction_read_only')::bool", &[]).await;
-    if rows.map_err(failed)?.first().is_some_and(|row| row.try_get(0).unwrap_or(false)) {
-        return Ok(None);
+    fn describe(&self, endpoint: Endpoint) -> String {
+        self.survey.borrow().observations.get(&endpoint).map(Observation::describe).unwrap_or_default()
     }
-    let identity = match connection.query(IDENTITY, &[]).await {
-        Ok(rows) => rows.first().map(identity).transpose().map_err(failed)?,
-        // The functions were revoked, or the server only resembles PostgreSQL. Class 57 is a time-out or a shutdown.
-        Err(err) if err.code().is_some_and(|code| !code.code().starts_with("57")) => None,
-        Err(err) => return Err(failed(err)),
-    };
-    Ok(Some(Primary { host, identity }))
-}
-
-fn identity(row: &Row) -> Result<Identity, Error> {
-    Ok(Identity {
-        system: row.try_get("system_identifier")?,
-        timeline: row.try_get("timeline")?,
-        started_at: row.try_get("started_at")?,
-    })
-}
-
-fn name(server: &Server) -> String {
-    format!("{}:{}", server.name, server.port)
 }

@@ -2,7 +2,8 @@
 //!
 //! The SDK decides when to write and to read: see [`cluster_sdk::Registry`]. `store` keeps the entries that
 //! were read, so that each list reads only the changes. `table` has the SQL, and `connection` the connection
-//! and its notifications. `hosts` selects one of several hosts, by the rules in `timeline`.
+//! and its notifications. `survey` makes an `observation` of each address of each host. `hosts` selects
+//! one of them, by the rules in `timeline`.
 //!
 //! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds
 //! the environment and the options, and `tls` selects the checks for the certificate of the server. If TLS
@@ -17,11 +18,14 @@ mod connection;
 mod connection_string;
 mod error;
 mod hosts;
+mod observation;
 mod options;
 mod password_file;
+mod plain_hosts;
 mod platform;
 mod settings;
 mod store;
+mod survey;
 mod table;
 mod timeline;
 mod tls;

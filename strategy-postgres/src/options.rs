@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster_sdk::{ConfigDuration, ConfigError, Secret, schemars::JsonSchema, serde::Deserialize};
 
-use crate::{table::TableName, timeline::History};
+use crate::{plain_hosts::PlainHosts, table::TableName, timeline::History};
 
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -53,6 +53,9 @@ pub struct PostgresConfig {
     /// No option: the config is the only value of a registry that outlasts a connection.
     #[serde(skip)]
     pub(crate) history: History,
+    /// No option, like `history`.
+    #[serde(skip)]
+    pub(crate) plain_hosts: PlainHosts,
 }
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.

@@ -1,8 +1,16 @@
 //! Password file of libpq: <https://www.postgresql.org/docs/17/libpq-pgpass.html>.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use cluster_sdk::{Result, Secret};
+
+/// Whether the rights of the file were logged. With several hosts, the file is read in each interval.
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
 /// Returns the password of the first line that matches a host, a port, a database and a user.
 pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
@@ -10,7 +18,9 @@ pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
         return Ok(None);
     };
     if file.permissions().mode() & 0o077 != 0 {
-        tracing::warn!(?path, fix = "chmod 600", "password file is not used: other users have access");
+        if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            tracing::warn!(?path, fix = "chmod 600", "password file is not used: other users have access");
+        }
         return Ok(None);
     }
     let text = Secret::file(path).reveal()?;

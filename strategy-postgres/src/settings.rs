@@ -3,7 +3,7 @@
 //!
 //! The options of the strategy have priority over `url`, and `url` over the environment.
 
-use std::{env, net::IpAddr, path::PathBuf, time::Duration};
+use std::{env, fmt, net::IpAddr, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
     Result, Secret,
@@ -20,7 +20,7 @@ use crate::{
     platform::DEFAULT_SOCKET_DIRECTORY,
 };
 
-/// Time limit for a TCP connection to one address of a host, so that there is time for the next one.
+/// Time limit for a TCP connection to one address of a host, so that the error names that address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_PORT: u16 = 5432;
 
@@ -128,6 +128,7 @@ pub(crate) struct Settings {
 }
 
 /// One of the hosts in a connection string.
+#[derive(Clone)]
 pub(crate) struct Server {
     /// Host name, address, or directory of the Unix socket.
     pub(crate) name: String,
@@ -192,6 +193,34 @@ impl Settings {
             }
         }
         Ok(())
+    }
+}
+
+impl Server {
+    /// Whether the host is a name, and `hostaddr` is not set.
+    pub(crate) fn needs_lookup(&self) -> bool {
+        !self.is_socket && self.config.get_hostaddrs().is_empty() && self.name.parse::<IpAddr>().is_err()
+    }
+
+    /// Returns the host at one result of its lookup. TLS still uses the name.
+    pub(crate) fn at(&self, address: Option<IpAddr>) -> Self {
+        let mut server = self.clone();
+        if let Some(address) = address {
+            server.config.hostaddr(address);
+        }
+        server
+    }
+}
+
+/// Writes `HOST:PORT`, or `NAME[ADDRESS]:PORT`.
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, port, .. } = self;
+        match self.config.get_hostaddrs().first().filter(|address| name.parse() != Ok(**address)) {
+            Some(address) => write!(f, "{name}[{address}]:{port}"),
+            None if name.contains(':') => write!(f, "[{name}]:{port}"),
+            None => write!(f, "{name}:{port}"),
+        }
     }
 }
 

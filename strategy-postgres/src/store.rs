@@ -231,7 +231,7 @@ impl Registry for Postgres {
     }
 
     fn checks(&self) -> Vec<Check> {
-        self.hosts.checks().into_iter().chain(self.connection.fallback.clone()).collect()
+        self.hosts.checks()
     }
 }
 

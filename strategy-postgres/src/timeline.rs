@@ -6,6 +6,7 @@
 
 use std::{
     cmp::Reverse,
+    net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, SystemTime},
 };
@@ -16,21 +17,30 @@ use tokio::time::Instant;
 /// primary. After the restore of a backup, the newer timeline never returns.
 pub(crate) const OLDER_AFTER: Duration = Duration::from_secs(60);
 
+/// One address of a host in `url`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Endpoint {
+    /// Position in `url`.
+    pub(crate) host: usize,
+    /// `None` unless the address is the result of a lookup.
+    pub(crate) address: Option<IpAddr>,
+}
+
 /// Host that accepts writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Primary {
-    /// Position in `url`.
-    pub(crate) host: usize,
+    pub(crate) endpoint: Endpoint,
     /// `None` if the server does not show it.
     pub(crate) identity: Option<Identity>,
+    /// Start of the server, in microseconds. Two hosts with the same start are two ways to one server.
+    pub(crate) started_at: Option<SystemTime>,
 }
 
-/// Identity of a running server. Two hosts with the same one are two ways to one server.
+/// Database of which a server is a copy, and the timeline of that copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) system: i64,
     pub(crate) timeline: i64,
-    pub(crate) started_at: SystemTime,
 }
 
 /// Newest timeline that the strategy has seen. All clones share it.
@@ -60,20 +70,29 @@ struct Newest {
 
 impl Primary {
     /// Returns the host that all nodes choose: the first one, or its copy with the greatest timeline.
+    /// Within one timeline, the server that has run longest wins: that does not depend on the order in `url`.
     pub(crate) fn preferred(all: &[Self]) -> Option<Self> {
-        let first = all.iter().min_by_key(|it| it.host)?;
+        let first = all.iter().min_by_key(|it| it.endpoint)?;
         let Some(Identity { system, .. }) = first.identity else { return Some(*first) };
         let copies = all.iter().filter(|it| it.identity.is_some_and(|it| it.system == system));
-        copies.max_by_key(|it| (it.identity.map(|it| it.timeline), Reverse(it.host))).copied()
+        copies
+            .max_by_key(|it| (it.identity.map(|it| it.timeline), Reverse((it.started_at, it.endpoint))))
+            .copied()
     }
 
     pub(crate) fn is_same_server(self, other: Self) -> bool {
-        self.host == other.host || (self.identity.is_some() && self.identity == other.identity)
+        self.endpoint == other.endpoint
+            || (self.started_at.is_some()
+                && (self.started_at, self.identity) == (other.started_at, other.identity))
+    }
+
+    pub(crate) fn is_newer_than(self, other: Self) -> bool {
+        self.identity.zip(other.identity).is_some_and(|(own, other)| own.is_newer_than(other))
     }
 }
 
 impl Identity {
-    fn is_newer_than(self, other: Self) -> bool {
+    pub(crate) fn is_newer_than(self, other: Self) -> bool {
         self.system == other.system && self.timeline > other.timeline
     }
 }
@@ -82,6 +101,16 @@ impl History {
     pub(crate) fn has_newer(&self, primary: Primary) -> bool {
         let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.zip(primary.identity).is_some_and(|(known, identity)| known.identity.is_newer_than(identity))
+    }
+
+    /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so
+    /// further answers do not start [`OLDER_AFTER`] again.
+    pub(crate) fn handle_read_only(&self, identity: Identity) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.is_none_or(|it| it.identity.system != identity.system || identity.is_newer_than(it.identity))
+        {
+            *known = Some(Newest { identity, missed_since: None });
+        }
     }
 
     /// Handles the preferred one of the hosts that answer now.
@@ -107,12 +136,34 @@ mod tests {
     use super::*;
 
     fn primary(host: usize, system: i64, timeline: i64) -> Primary {
-        Primary { host, identity: Some(Identity { system, timeline, started_at: SystemTime::UNIX_EPOCH }) }
+        Primary {
+            endpoint: Endpoint { host, address: None },
+            identity: Some(Identity { system, timeline }),
+            started_at: Some(SystemTime::UNIX_EPOCH),
+        }
+    }
+
+    #[test]
+    fn the_earlier_start_decides_within_a_timeline_in_each_order() {
+        for (early, late) in [(0, 1), (1, 0)] {
+            let started_at = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(1));
+            let all = [primary(early, 7, 2), Primary { started_at, ..primary(late, 7, 2) }];
+            assert_eq!(Primary::preferred(&all).unwrap().endpoint.host, early);
+        }
+    }
+
+    #[test]
+    fn a_read_only_host_delays_an_older_timeline_for_one_minute() {
+        let (history, begin) = (History::default(), Instant::now());
+        for (second, expected) in [(0, Age::Refused { newest: 2 }), (60, Age::Accepted { newest: 2 })] {
+            history.handle_read_only(Identity { system: 7, timeline: 2 });
+            assert_eq!(history.handle(primary(0, 7, 1), begin + Duration::from_secs(second)), expected);
+        }
     }
 
     #[test]
     fn the_timeline_decides_among_copies_and_the_order_among_others() {
-        let unknown = |host| Primary { host, identity: None };
+        let unknown = |host| Primary { identity: None, ..primary(host, 0, 0) };
         for (all, expected) in [
             ([primary(0, 7, 1), primary(1, 7, 2)], 1),
             ([primary(1, 7, 2), primary(0, 7, 2)], 0),
@@ -120,7 +171,7 @@ mod tests {
             ([unknown(0), primary(1, 7, 2)], 0),
             ([unknown(1), primary(0, 7, 1)], 0),
         ] {
-            assert_eq!(Primary::preferred(&all).unwrap().host, expected, "{all:?}");
+            assert_eq!(Primary::preferred(&all).unwrap().endpoint.host, expected, "{all:?}");
         }
     }
 

@@ -8,6 +8,7 @@ use cluster_sdk::{
 };
 use tokio_postgres::{
     Client, Socket, config,
+    error::SqlState,
     tls::{MakeTlsConnect, TlsConnect},
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -61,7 +62,11 @@ pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Sess
             }
             Err(err) => err,
         };
-        let doing = format!("connecting to PostgreSQL at {}{how}", server.name);
+        // The server may have received the password in plain text.
+        let is_plain_login =
+            *negotiation == Prefer && !has_handshake.get() && err.code() == Some(&SqlState::INVALID_PASSWORD);
+        let how = if is_plain_login { " without TLS" } else { how };
+        let doing = format!("connecting to PostgreSQL at {server}{how}");
         if has_handshake.get()
             && let Some(unsupported) = algorithms::find_unsupported(server, settings, &err).await
         {
@@ -79,7 +84,7 @@ pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Sess
 /// Returns the warning about plain text. `failures` are those of the attempt with TLS.
 fn fallback(server: &Server, failures: Vec<Reason>) -> Check {
     let cause = Reason::join(failures).unwrap_or_else(|| {
-        Reason::new(format!("PostgreSQL at {} does not offer TLS", server.name))
+        Reason::new(format!("PostgreSQL at {server} does not offer TLS"))
             .with_help("set ssl = on in the server")
     });
     let fix = cause.help().unwrap_or("read the log of the server");

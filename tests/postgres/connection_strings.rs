@@ -300,12 +300,17 @@ fn each_fallback_to_plain_text_is_shown() {
         let is_warning = |line: &str| line.contains("warn") && line.contains("tls") && line.contains(cause);
         assert!(printed.lines().any(is_warning), "{printed}");
     };
-    check("user=open", "PostgreSQL at localhost does not offer TLS");
+    check("user=open", &format!("PostgreSQL at localhost[127.0.0.1]:{port} does not offer TLS"));
     clients.restart_with_certificate(&mut server, "server", "TLSv1.3");
     check("user=clear", "no pg_hba.conf entry");
     check(
         &format!("user=open sslrootcert={}/other.crt", clients.directory.path().display()),
         "UnknownIssuer",
+    );
+    clients.restart_with_certificate(&mut server, "self", "TLSv1.3");
+    check(
+        &format!("user=open sslrootcert={}/other.crt", clients.directory.path().display()),
+        "is self-signed or that of a CA, and is not trusted",
     );
     for parameters in ["user=open", "user=open sslmode=disable", "user=open sslmode=allow"] {
         let host = observe(parameters);

@@ -170,7 +170,7 @@ fn certificates_and_passwords_are_verified() {
     let host = start("a@h", config("127.0.0.1", "verify-full", &ca));
     wait_for_reason(
         &host,
-        "connecting to PostgreSQL at 127.0.0.1: ",
+        &format!("connecting to PostgreSQL at 127.0.0.1:{}: ", server.port),
         "use a host name that is in the certificate",
     );
     let host = start("a@h", config("127.0.0.1", "verify-ca", &other));

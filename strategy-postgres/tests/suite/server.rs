@@ -18,6 +18,7 @@ const USER: u32 = 65_534;
 /// PostgreSQL server. It ends when this value is dropped or the thread of the test ends.
 pub(crate) struct Postgres {
     directory: TempDir,
+    address: &'static str,
     pub(crate) port: u16,
     process: Option<Process>,
 }
@@ -31,7 +32,8 @@ pub(crate) struct PgBouncer {
 
 impl Postgres {
     pub(crate) fn start() -> Self {
-        let mut server = Self { directory: directory(), port: free_port(), process: None };
+        let mut server =
+            Self { directory: directory(), address: "127.0.0.1", port: free_port(), process: None };
         let data = server.data();
         let options = ["--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C"];
         let created = as_user(&program("initdb")).args(options).arg("--pgdata").arg(data).output().unwrap();
@@ -42,7 +44,12 @@ impl Postgres {
 
     /// Starts a streaming replica of this server.
     pub(crate) fn standby(&self) -> Self {
-        let mut server = Self { directory: directory(), port: free_port(), process: None };
+        self.standby_at(self.address, free_port())
+    }
+
+    /// Starts a streaming replica at an address of loopback.
+    pub(crate) fn standby_at(&self, address: &'static str, port: u16) -> Self {
+        let mut server = Self { directory: directory(), address, port, process: None };
         let options =
             ["--no-sync", "--write-recovery-conf", "--checkpoint=fast", "--dbname", &self.url(), "--pgdata"];
         let copied = as_user(&program("pg_basebackup")).args(options).arg(server.data()).output().unwrap();
@@ -52,7 +59,7 @@ impl Postgres {
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
+        format!("postgres://postgres@{}:{}/postgres?sslmode=disable", self.address, self.port)
     }
 
     pub(crate) fn socket_directory(&self) -> &Path {
@@ -113,8 +120,8 @@ impl Postgres {
         if self.process.is_some() {
             return self.signal(Signal::CONT);
         }
-        let options =
-            ["fsync=off", "listen_addresses=127.0.0.1", "max_connections=400", "shared_buffers=16MB"];
+        let listen = format!("listen_addresses={}", self.address);
+        let options = ["fsync=off", &listen, "max_connections=400", "shared_buffers=16MB"];
         let mut command = as_user(&program("postgres"));
         command
             .arg("-D")

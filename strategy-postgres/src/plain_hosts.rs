@@ -1,0 +1,33 @@
+//! Logs the fallback to plain text once for each host, and not for each connection.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use cluster_sdk::Check;
+
+/// Maximum number of hosts in [`PlainHosts`]. The addresses of a name may change indefinitely.
+const PLAIN_HOSTS_MAX: usize = 256;
+
+/// Hosts whose fallback to plain text was logged. All clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PlainHosts(Arc<Mutex<BTreeSet<String>>>);
+
+impl PlainHosts {
+    /// Logs a fallback, unless the previous login at that host was a fallback too.
+    pub(crate) fn handle_login(&self, host: String, fallback: Option<&Check>) {
+        let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(fallback) = fallback else {
+            hosts.remove(&host);
+            return;
+        };
+        if !hosts.contains(&host) {
+            tracing::warn!(host, reason = fallback.message, "login without TLS");
+            if hosts.len() >= PLAIN_HOSTS_MAX {
+                hosts.clear();
+            }
+            hosts.insert(host);
+        }
+    }
+}

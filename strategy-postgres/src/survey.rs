@@ -1,0 +1,202 @@
+//! Observes each address of each host in `url`: all of them for a new connection, and the others in each
+//! interval.
+//!
+//! Each address has its own connection, because a query costs less than a login.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    time::Duration,
+};
+
+use cluster_sdk::Reason;
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+
+use crate::{
+    connection::{Channels, Connection},
+    observation::{Login, Observation, State},
+    options::PostgresConfig,
+    settings::{Server, Settings},
+    timeline::{Endpoint, History},
+};
+
+/// Time for which the other hosts are awaited when one can be used. A frozen host causes this delay.
+const OTHERS_WITHIN: Duration = Duration::from_secs(1);
+/// Time for a connection to one host, and for its answer. It ends before the time limit of the SDK.
+const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+/// Maximum number of addresses of one name. Each of them costs a connection.
+const ADDRESSES_MAX: usize = 16;
+
+/// Last state of all addresses.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) observations: BTreeMap<Endpoint, Observation>,
+    /// Whether the name of the host in use has lost the address in use.
+    pub(crate) has_moved: bool,
+}
+
+/// Task that watches the addresses of one host, except the address in use.
+pub(crate) struct Watcher {
+    /// Position in `url`.
+    pub(crate) host: usize,
+    pub(crate) own: Endpoint,
+    pub(crate) config: PostgresConfig,
+    pub(crate) channels: Channels,
+    pub(crate) survey: Rc<RefCell<Survey>>,
+}
+
+pub(crate) type Connections = BTreeMap<Endpoint, Connection>;
+
+impl Survey {
+    /// Connects to all addresses at the same time.
+    pub(crate) async fn take(login: Login<'_>, history: &History) -> (Self, Connections) {
+        let (mut observations, mut connections) = (BTreeMap::new(), Connections::new());
+        let (mut lookups, mut attempts) = (FuturesUnordered::new(), FuturesUnordered::new());
+        for (host, server) in login.settings.servers.iter().enumerate() {
+            observations.insert(Endpoint { host, address: None }, Observation::unanswered(server));
+            lookups.push(async move { (host, server, resolve(host, server).await) });
+        }
+        let (begin, mut deadline) = (Instant::now(), None);
+        while !lookups.is_empty() || !attempts.is_empty() {
+            tokio::select! {
+                biased;
+                Some((host, server, result)) = lookups.next() => {
+                    let unresolved = Endpoint { host, address: None };
+                    observations.remove(&unresolved);
+                    let endpoints = result.unwrap_or_else(|reason| {
+                        observations.insert(unresolved, Observation::failed(server, reason));
+                        Vec::new()
+                    });
+                    for endpoint in endpoints {
+                        let server = server.at(endpoint.address);
+                        observations.insert(endpoint, Observation::unanswered(&server));
+                        attempts.push(async move { (endpoint, login.observe(endpoint, &server, None).await) });
+                    }
+                }
+                Some((endpoint, (observation, connection))) = attempts.next() => {
+                    let until = match observation.state {
+                        // A slow successor must not lose against a former primary that is fast.
+                        State::Writable(primary) if history.has_newer(primary) => Some(begin + ANSWER_WITHIN),
+                        State::Writable(_) => Some(Instant::now() + OTHERS_WITHIN),
+                        State::ReadOnly(_) if !login.settings.needs_primary => Some(Instant::now() + OTHERS_WITHIN),
+                        State::ReadOnly(_) | State::Failed(_) => None,
+                    };
+                    deadline = deadline.into_iter().chain(until).min();
+                    observations.insert(endpoint, observation);
+                    connections.extend(connection.map(|it| (endpoint, it)));
+                }
+                () = sleep_until(deadline.unwrap_or(begin)), if deadline.is_some() => break,
+                else => break,
+            }
+        }
+        (Self { observations, has_moved: false }, connections)
+    }
+
+    /// Returns why addresses could not be compared. Many servers and networks lack IPv4 or IPv6. So if a
+    /// name answers only in one family, the other family does not count.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &Reason> {
+        let answers = |host, is_ipv4| {
+            self.observations.iter().any(|(endpoint, observation)| {
+                endpoint.host == host
+                    && endpoint.address.is_some_and(|it| it.is_ipv4() == is_ipv4)
+                    && observation.failure().is_none()
+            })
+        };
+        self.observations.iter().filter_map(move |(&Endpoint { host, address }, observation)| {
+            let lacks_family =
+                address.is_some_and(|it| !answers(host, it.is_ipv4()) && answers(host, !it.is_ipv4()));
+            observation.failure().filter(|_| !lacks_family)
+        })
+    }
+}
+
+impl Watcher {
+    pub(crate) async fn run(self, mut connections: Connections) {
+        loop {
+            sleep(self.config.heartbeat_interval.get()).await;
+            match Settings::read(&self.config) {
+                Ok(settings) => connections = self.observe(&settings, connections).await,
+                Err(err) => self.handle_unreadable(&format!("{err:#}").into()),
+            }
+        }
+    }
+
+    /// Resolves the name again, and observes its addresses. Returns the connections that have answered.
+    async fn observe(&self, settings: &Settings, mut kept: Connections) -> Connections {
+        let Some(server) = settings.servers.get(self.host) else {
+            self.survey.borrow_mut().observations.retain(|endpoint, _| !self.watches(*endpoint));
+            return Connections::new();
+        };
+        let resolved = timeout(ANSWER_WITHIN, resolve(self.host, server)).await;
+        let endpoints = self.handle_lookup(
+            server,
+            resolved.unwrap_or_else(|_| Err(format!("resolving {server}: no answer in time").into())),
+        );
+        let login = Login { settings, channels: &self.channels, plain_hosts: &self.config.plain_hosts };
+        let attempts = endpoints.into_iter().map(|endpoint| {
+            let (server, connection) = (server.at(endpoint.address), kept.remove(&endpoint));
+            async move {
+                let answer = timeout(ANSWER_WITHIN, login.observe(endpoint, &server, connection)).await;
+                let (observation, connection) =
+                    answer.unwrap_or_else(|_| (Observation::unanswered(&server), None));
+                self.survey.borrow_mut().observations.insert(endpoint, observation);
+                connection.map(|it| (endpoint, it))
+            }
+        });
+        join_all(attempts).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the addresses to observe. After a failure, they are the previous ones.
+    fn handle_lookup(&self, server: &Server, resolved: Result<Vec<Endpoint>, Reason>) -> Vec<Endpoint> {
+        let mut survey = self.survey.borrow_mut();
+        let endpoints = match resolved {
+            Ok(endpoints) => {
+                survey.observations.retain(|known, _| !self.watches(*known) || endpoints.contains(known));
+                if self.host == self.own.host {
+                    survey.has_moved = !endpoints.contains(&self.own);
+                }
+                endpoints
+            }
+            Err(reason) => {
+                let unresolved = Endpoint { host: self.host, address: None };
+                if self.watches(unresolved) {
+                    survey.observations.insert(unresolved, Observation::failed(server, reason));
+                }
+                survey.observations.keys().copied().filter(|known| known.address.is_some()).collect()
+            }
+        };
+        endpoints.into_iter().filter(|endpoint| self.watches(*endpoint)).collect()
+    }
+
+    /// Handles a `url` or a password that cannot be read.
+    fn handle_unreadable(&self, reason: &Reason) {
+        for (endpoint, observation) in &mut self.survey.borrow_mut().observations {
+            if self.watches(*endpoint) {
+                observation.state = State::Failed(reason.clone().context(&observation.name));
+            }
+        }
+    }
+
+    fn watches(&self, endpoint: Endpoint) -> bool {
+        endpoint.host == self.host && endpoint != self.own
+    }
+}
+
+/// Returns the addresses of a host, in an order that does not depend on the resolver.
+async fn resolve(host: usize, server: &Server) -> Result<Vec<Endpoint>, Reason> {
+    if !server.needs_lookup() {
+        return Ok(vec![Endpoint { host, address: None }]);
+    }
+    let found = lookup_host((server.name.as_str(), server.port)).await.map_err(|err| {
+        Reason::from_error(&err)
+            .context(format!("resolving {server}"))
+            .with_help("check the name in url, and the name server")
+    })?;
+    let addresses: BTreeSet<_> = found.map(|it| it.ip()).collect();
+    Ok(addresses.into_iter().take(ADDRESSES_MAX).map(|it| Endpoint { host, address: Some(it) }).collect())
+}
