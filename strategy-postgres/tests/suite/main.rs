@@ -256,8 +256,10 @@ fn another_host_takes_over() {
     first.kill();
     wait_for_reason(&host, "PostgreSQL", "");
     second.run("ALTER ROLE postgres RESET default_transaction_read_only");
-    host.wait_for_status(|status| status.reason.is_none()).unwrap();
-    assert_eq!(second.run("SELECT name FROM cluster_nodes"), "a@h");
+    wait_until("the second to be used", || {
+        second.has_table("cluster_nodes") && second.run("SELECT name FROM cluster_nodes") == "a@h"
+    });
+    wait_for_reason(&host, "a host could not be compared", "start that host");
 }
 
 /// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks
