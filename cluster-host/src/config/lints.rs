@@ -34,24 +34,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     }
     warn_about_local_node(loaded, &mut warn);
     warn_about_dns(&loaded.config, &mut warn);
-    let Config { on_event: hooks, state, node, .. } = &loaded.config;
-    let help = match (state.enabled, &state.directory) {
-        (false, _) => Some("set `enabled = true` in [state]"),
-        (true, None) if node.is_none() => Some("set `directory` in [state]"),
-        (true, _) => None,
-    };
-    if let Some(help) = help.filter(|_| hooks.iter().any(|hook| hook.debounce.is_none())) {
-        let message = "after a restart of the daemon, hooks miss the events that were not delivered";
-        warn("on_event", message.to_owned(), help);
-    }
-    for (index, hook) in hooks.iter().enumerate() {
-        for (position, name) in hook.topologies.iter().flatten().enumerate() {
-            if !topologies.keys().any(|known| known.as_str() == name) {
-                let path = format!("on_event[{index}].topologies[{position}]");
-                warn(&path, format!("there is no topology {name:?}"), "");
-            }
-        }
-    }
+    warn_about_hooks(&loaded.config, &mut warn);
     for (index, (name, topology)) in topologies.iter().enumerate() {
         let path = topology::path(name);
         if let Some(Deadlock { message, help }) = readiness_deadlock(&loaded.config.ready, topology) {
@@ -92,6 +75,27 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         }
     }
     warnings
+}
+
+fn warn_about_hooks(config: &Config, mut warn: impl FnMut(&str, String, &str)) {
+    let Config { on_event: hooks, state, node, topologies, .. } = config;
+    let help = match (state.enabled, &state.directory) {
+        (false, _) => Some("set `enabled = true` in [state]"),
+        (true, None) if node.is_none() => Some("set `directory` in [state]"),
+        (true, _) => None,
+    };
+    if let Some(help) = help.filter(|_| hooks.iter().any(|hook| hook.debounce.is_none())) {
+        let message = "after a restart of the daemon, hooks miss the events that were not delivered";
+        warn("on_event", message.to_owned(), help);
+    }
+    for (index, hook) in hooks.iter().enumerate() {
+        for (position, name) in hook.topologies.iter().flatten().enumerate() {
+            if !topologies.keys().any(|known| known.as_str() == name) {
+                let path = format!("on_event[{index}].topologies[{position}]");
+                warn(&path, format!("there is no topology {name:?}"), "");
+            }
+        }
+    }
 }
 
 fn warn_about_dns(config: &Config, mut warn: impl FnMut(&str, String, &str)) {

@@ -60,7 +60,7 @@ impl Hosts {
     pub(super) async fn follow(&self, log: &EventLog, counters: &Counters) {
         let (mut events, mut refresh) = (log.subscribe(Start::Now), interval(REFRESH_INTERVAL));
         let (mut names, mut running, mut waiting) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-        let mut lookups = JoinSet::new();
+        let mut lookups = JoinSet::<(String, _)>::new();
         loop {
             tokio::select! {
                 delivery = events.next() => {
@@ -75,7 +75,7 @@ impl Hosts {
                 }
                 Some(Ok((name, addresses))) = lookups.join_next() => {
                     running.remove(&name);
-                    self.set(name, addresses);
+                    self.set(&name, addresses);
                 }
             }
             // New names are at the end.
@@ -94,9 +94,9 @@ impl Hosts {
         }
     }
 
-    pub(super) fn set(&self, host: String, addresses: Vec<IpAddr>) {
+    pub(super) fn set(&self, host: &str, addresses: Vec<IpAddr>) {
         let mut known = self.lock();
-        let resolved = known.entry(host.clone()).or_default();
+        let resolved = known.entry(host.to_owned()).or_default();
         match (std::mem::replace(&mut resolved.is_failing, addresses.is_empty()), addresses.is_empty()) {
             (false, true) => {
                 let help = "add the name to DNS, or write an IP address in `addresses` of its [node]";

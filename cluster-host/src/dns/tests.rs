@@ -172,7 +172,7 @@ fn unknown_members_are_servfail_and_blank_no_other_service() {
     };
     assert_eq!(ask(&zone, "web dead failing"), "10.0.0.1 NXDomain NXDomain");
     assert_eq!(ask(&zone, "broken new named other"), "ServFail ServFail ServFail ServFail");
-    zone.hosts.set("unresolved.example".to_owned(), vec![[10, 0, 0, 5].into()]);
+    zone.hosts.set("unresolved.example", vec![[10, 0, 0, 5].into()]);
     zone.topology("broken").answered = true;
     assert_eq!(ask(&zone, "broken named other"), "NXDomain 10.0.0.5 NXDomain");
 
@@ -203,7 +203,7 @@ fn an_answer_waits_for_the_first_lookup_of_a_host_name_and_then_keeps_its_last_a
     for (found, expected) in
         [(None, "10.0.0.0"), (Some([10, 0, 0, 1]), "10.0.0.0, 10.0.0.1"), (None, "10.0.0.0, 10.0.0.1")]
     {
-        zone.hosts.set("web.example".to_owned(), Vec::from_iter(found.map(Into::into)));
+        zone.hosts.set("web.example", Vec::from_iter(found.map(Into::into)));
         assert_eq!(zone.ask("web.service.consul", RecordType::A), expected);
     }
 }
