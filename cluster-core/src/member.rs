@@ -7,7 +7,7 @@ use crate::{
     name::{NodeName, TopologyName, names},
     node::Readiness,
     observation::Liveness,
-    reason::Reason,
+    reason::{Reason, ReasonCode},
 };
 
 /// A node that the cluster tracks. It never changes: each change creates a new value.
@@ -141,6 +141,12 @@ impl Member {
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.state == MemberState::Up
+    }
+
+    /// Returns the stable code of the reason for the state, if there is one.
+    #[must_use]
+    pub fn reason_code(&self) -> Option<ReasonCode> {
+        self.reason.as_ref()?.code()
     }
 
     /// Whether a topology of the member has a connector.

@@ -14,7 +14,7 @@ use crate::{
     observation::{Login, Observation, State, examine},
     options::PostgresConfig,
     settings::Settings,
-    survey::{Survey, Watcher},
+    survey::{Monitor, Survey},
     timeline::{Age, Endpoint, History, Identity, OLDER_AFTER, Primary},
 };
 
@@ -30,7 +30,7 @@ pub(crate) struct Hosts {
     /// Failed checks for the other servers that accepted writes at the last review.
     rivals: Vec<Check>,
     /// The tasks end with this value.
-    _watchers: JoinSet<()>,
+    _monitors: JoinSet<()>,
 }
 
 impl Hosts {
@@ -50,17 +50,17 @@ impl Hosts {
             });
             return Err(Reason::join(reasons).unwrap_or_else(|| "url has no host".into()).into());
         };
-        let (survey, mut watchers) = (Rc::new(RefCell::new(survey)), JoinSet::new());
+        let (survey, mut monitors) = (Rc::new(RefCell::new(survey)), JoinSet::new());
         for (host, server) in settings.servers.iter().enumerate() {
             if host != own.host || server.needs_lookup() {
                 let (config, channels, survey) = (config.clone(), channels.clone(), Rc::clone(&survey));
                 let kept = connections.extract_if(.., |endpoint, _| endpoint.host == host).collect();
-                watchers.spawn_local(Watcher { host, own, config, channels, survey }.run(kept));
+                monitors.spawn_local(Monitor { host, own, config, channels, survey }.run(kept));
             }
         }
         let history = config.history.clone();
         let mut hosts =
-            Self { own, history, age: Age::Newest, survey, rivals: Vec::new(), _watchers: watchers };
+            Self { own, history, age: Age::Newest, survey, rivals: Vec::new(), _monitors: monitors };
         if let Some(best) = best {
             hosts.admit(best)?;
         }

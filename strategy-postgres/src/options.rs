@@ -50,10 +50,10 @@ pub struct PostgresConfig {
     /// default there is the cookie of the nodes, with `_` in place of characters that are not letters or
     /// digits. So it is a secret: a string, `{ file = PATH }` or `{ env = NAME }`.
     pub channel_name: Option<Secret>,
-    /// No option: the config is the only value of a registry that outlasts a connection.
+    /// This is state, and not an option. Of the values of a registry, only the config outlasts a connection.
     #[serde(skip)]
     pub(crate) history: History,
-    /// No option, like `history`.
+    /// This is state too.
     #[serde(skip)]
     pub(crate) plain_hosts: PlainHosts,
 }

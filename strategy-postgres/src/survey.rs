@@ -41,7 +41,7 @@ pub(crate) struct Survey {
 }
 
 /// Task that watches the addresses of one host, except the address in use.
-pub(crate) struct Watcher {
+pub(crate) struct Monitor {
     /// Position in `url`.
     pub(crate) host: usize,
     pub(crate) own: Endpoint,
@@ -115,7 +115,7 @@ impl Survey {
     }
 }
 
-impl Watcher {
+impl Monitor {
     pub(crate) async fn run(self, mut connections: Connections) {
         loop {
             sleep(self.config.heartbeat_interval.get()).await;

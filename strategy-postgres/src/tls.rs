@@ -1,4 +1,4 @@
-//! Use of TLS, by the rules of libpq: <https://www.postgresql.org/docs/17/libpq-ssl.html>.
+//! Use of TLS, by the rules of libpq: <https://www.postgresql.org/docs/18/libpq-ssl.html>.
 
 use std::{cell::Cell, sync::Arc};
 

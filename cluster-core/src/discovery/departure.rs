@@ -8,7 +8,7 @@ use super::reported_node::{Absence, Parts, ReportedNode, Status};
 pub(crate) struct Departures {
     /// See [`Membership::set_missing_is_leaving`](crate::Membership::set_missing_is_leaving).
     pub(crate) is_enabled: bool,
-    /// Parts whose last list contained the local node.
+    /// Parts whose last list contained the local node. Unlike in the topology, an empty list removes its part.
     local_parts: Parts,
     /// Whether the local node has disappeared from the last of them, while that list contained other nodes.
     is_local_missing: bool,

@@ -55,8 +55,14 @@ impl Membership {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
         let lost = self.records.iter().filter(|(_, record)| record.is_lost_since(since));
         let lost = Vec::from_iter(lost.map(|(name, _)| name.clone()));
-        for name in lost.iter().filter(|_| lost.len() > 1) {
-            self.records.get_mut(name).into_iter().for_each(Record::end_damping);
+        // The loss of a single member, as in a cluster of two, may be the fault of that member.
+        if lost.len() < 2 {
+            return;
+        }
+        for name in &lost {
+            if let Some(record) = self.records.get_mut(name) {
+                record.end_damping();
+            }
             self.update(name, Recovery::None, &Cause::default(), now);
         }
     }

@@ -78,11 +78,11 @@ impl Record {
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
         // Gossip reports a node in the list of a third one as not ready, until it has proof.
         let is_awaited = matches!(self.last, LastResult::None | LastResult::Answered);
-        let is_hearsay = |it: &Node| {
+        let is_second_hand = |it: &Node| {
             is_awaited && it.readiness() == Readiness::NotReady && it.incarnation() == self.incarnation()
         };
         self.ignores_heartbeats =
-            self.saved_until.is_some() && heartbeat.is_some_and(|it| is_earlier(it) || is_hearsay(it));
+            self.saved_until.is_some() && heartbeat.is_some_and(|it| is_earlier(it) || is_second_hand(it));
         let heartbeat = heartbeat.filter(|_| !self.ignores_heartbeats);
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();

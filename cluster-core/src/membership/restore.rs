@@ -24,7 +24,9 @@ impl Membership {
         awaits_local: bool,
         now: Now,
     ) {
-        self.saved_terminating.take_if(|_| self.topologies.is_empty());
+        if self.topologies.is_empty() {
+            self.saved_terminating = None;
+        }
         if self.is_terminating() {
             // If the first list does not contain the local node, it is still leaving.
             self.topologies.values_mut().for_each(|topology| topology.departures.reset(1));

@@ -3,13 +3,7 @@
 use std::sync::Arc;
 
 use super::{Membership, cause::Cause};
-use crate::{
-    discovery::Topology,
-    member::Member,
-    node::Node,
-    reason::{Reason, ReasonCode},
-    time::Now,
-};
+use crate::{discovery::Topology, member::Member, node::Node, reason::ReasonCode, time::Now};
 
 impl Membership {
     /// Whether a source reports that the local node will end, such as a pod that terminates.
@@ -38,9 +32,8 @@ impl Membership {
 
     /// Keeps the state of the local member while the sources cannot report that it terminates.
     pub(super) fn save_terminating(&mut self) {
-        let is_terminating = |member: &&Arc<Member>| {
-            member.is_self && member.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Terminating)
-        };
+        let is_terminating =
+            |member: &&Arc<Member>| member.is_self && member.reason_code() == Some(ReasonCode::Terminating);
         self.saved_terminating = self.members.values().find(is_terminating).cloned();
     }
 }

@@ -1,12 +1,11 @@
 //! Lists the members as scrape targets for the HTTP service discovery of Prometheus (`http_sd_configs`).
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
-};
+use std::collections::BTreeMap;
 
 use cluster_client::{MemberFilter, Target};
 use cluster_core::{Member, MemberState, Snapshot, TopologyName};
+
+use crate::net::host_and_port;
 
 /// Beginning of the labels. Prometheus removes those with `__meta_` after relabelling.
 const PREFIX: &str = "__meta_cluster_";
@@ -82,22 +81,9 @@ fn label(key: &str) -> String {
 
 /// Returns `HOST:PORT`, with the port of the address if no other one is set.
 fn with_port(address: &str, port: Option<u16>) -> String {
-    if let Ok(socket) = address.parse::<SocketAddr>() {
-        return SocketAddr::new(socket.ip(), port.unwrap_or_else(|| socket.port())).to_string();
-    }
-    let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
-    if let Ok(ip) = bare.parse::<IpAddr>() {
-        return match (port, ip) {
-            (Some(port), ip) => SocketAddr::new(ip, port).to_string(),
-            (None, IpAddr::V4(ip)) => ip.to_string(),
-            (None, IpAddr::V6(ip)) => format!("[{ip}]"),
-        };
-    }
-    let (host, own) = address.rsplit_once(':').map_or((address, None), |(host, port)| (host, Some(port)));
-    match (port, own) {
-        (Some(port), _) => format!("{host}:{port}"),
-        (None, _) => address.to_owned(),
-    }
+    let (host, own) = host_and_port(address);
+    let port = port.or(own).map(|port| format!(":{port}")).unwrap_or_default();
+    if host.contains(':') { format!("[{host}]{port}") } else { format!("{host}{port}") }
 }
 
 #[cfg(test)]

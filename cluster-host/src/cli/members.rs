@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use clap::Args;
 use cluster_client::{MemberFilter, Members, Topology};
-use cluster_core::{Health, Member, NodeName, Reason, ReasonCode};
+use cluster_core::{Health, NodeName, ReasonCode};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -55,24 +55,16 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     let members: Members = response.json()?;
     let needs_topologies = !args.json || !members.complete;
     let topologies = if needs_topologies { client.topologies().await?.topologies } else { Vec::new() };
-    // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
-    let has_found_nodes =
-        |topology: &Topology| topology.members > 0 && topology.status.health == Health::Running;
-    for topology in
-        topologies.iter().filter(|it| !members.complete && !it.status.answered && !has_found_nodes(it))
-    {
-        let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
-        let (name, reason) = (&topology.name, reason.unwrap_or_default());
-        print_error(&format!(
-            "warning: members may be missing, because topology {name} has not answered yet{reason}"
-        ));
+    if !members.complete {
+        warn_about_unanswered(&topologies);
     }
-    let others = || members.members.iter().filter(|member| !member.is_self);
-    let is_unanswered =
-        |member: &Member| member.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Unanswered);
-    let is_unfiltered = filter == MemberFilter::default();
-    let has_reached_none = is_unfiltered && others().count() > 0 && others().all(|it| is_unanswered(it));
-    if (members.isolated && args.json) || (has_reached_none && !members.isolated) {
+    // The table shows an isolation itself.
+    let needs_warning = if members.isolated {
+        args.json
+    } else {
+        filter == MemberFilter::default() && has_reached_none(&members)
+    };
+    if needs_warning {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
     show(out, &response, args.json, |out| {
@@ -91,4 +83,22 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
         }
         Ok(())
     })
+}
+
+fn warn_about_unanswered(topologies: &[Topology]) {
+    // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
+    let has_found_nodes = |it: &Topology| it.members > 0 && it.status.health == Health::Running;
+    for topology in topologies.iter().filter(|it| !it.status.answered && !has_found_nodes(it)) {
+        let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
+        let (name, reason) = (&topology.name, reason.unwrap_or_default());
+        print_error(&format!(
+            "warning: members may be missing, because topology {name} has not answered yet{reason}"
+        ));
+    }
+}
+
+/// Whether there are other members, and none of them has answered since the start of the daemon.
+fn has_reached_none(members: &Members) -> bool {
+    let mut others = members.members.iter().filter(|member| !member.is_self).peekable();
+    others.peek().is_some() && others.all(|member| member.reason_code() == Some(ReasonCode::Unanswered))
 }

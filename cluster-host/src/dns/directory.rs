@@ -14,7 +14,7 @@ use crate::status::Unknown;
 const SERVICE_ATTRIBUTE: &str = "service";
 
 /// Time for the first lookup of the host name of a member.
-const NEW_MAX: Duration = Duration::from_secs(1);
+const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// The members at one time.
 #[derive(Debug, Clone, Copy)]
@@ -84,8 +84,9 @@ impl<'a> Directory<'a> {
         let has_source = self.snapshot.topologies.keys().any(is_source);
         let topologies = |name: &TopologyName| !has_source || is_source(name);
         let has_answer = !instances.is_empty();
-        // Only a member that is new may be missing because of its host name. The others were in earlier answers.
-        let is_new = |member: &Member| self.now.duration_since(member.since).is_ok_and(|age| age < NEW_MAX);
+        // An answer may lack a new member while its host name is resolved. An older member was in earlier answers.
+        let is_new =
+            |member: &Member| self.now.duration_since(member.since).is_ok_and(|age| age < FIRST_LOOKUP_MAX);
         let is_unresolved =
             |member: &Member| !has_answer || (!is_new(member) && self.hosts.is_awaited(member));
         if up.copied().any(is_unresolved)

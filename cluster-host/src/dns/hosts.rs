@@ -12,7 +12,7 @@ use cluster_core::{EventLog, Member, Start};
 use tokio::{net::lookup_host, task::JoinSet, time::interval};
 use tracing::{info, warn};
 
-use crate::status::Counters;
+use crate::{net::host_and_port, status::Counters};
 
 /// Time between two lookups of a host name.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -130,13 +130,6 @@ async fn look_up(name: String) -> (String, Vec<IpAddr>) {
 /// Returns the hosts and ports of the addresses of a member. Without addresses, it has the host in its name.
 fn hosts_and_ports(member: &Member) -> impl Iterator<Item = (&str, u16)> {
     let of_name = member.addresses.is_empty().then(|| member.name.host());
-    member.addresses.iter().map(String::as_str).chain(of_name).map(|address| {
-        let has_port = |(host, _): &(&str, &str)| host.ends_with(']') || !host.contains(':');
-        let parts = address
-            .rsplit_once(':')
-            .filter(has_port)
-            .and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let (host, port) = parts.unwrap_or((address, 0));
-        (host.trim_matches(['[', ']']), port)
-    })
+    let addresses = member.addresses.iter().map(String::as_str).chain(of_name);
+    addresses.map(host_and_port).map(|(host, port)| (host, port.unwrap_or(0)))
 }

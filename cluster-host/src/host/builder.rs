@@ -9,7 +9,7 @@ use std::{
 
 use cluster_client::NodeUpdate;
 use cluster_core::{
-    Epoch, EventLog, LogOptions, Member, MemberState, Membership, Reason, ReasonCode, Snapshot,
+    Epoch, EventLog, LogOptions, Member, MemberState, Membership, ReasonCode, Snapshot,
     membership::MembershipOptions,
 };
 use cluster_plugin::PluginRegistry;
@@ -303,7 +303,7 @@ impl SavedState {
         let is_of_earlier_boot =
             last_event.is_some_and(|event| !platform::is_of_this_boot(event.at, clock::now().wall));
         let member = self.snapshot().members.values().find(|member| member.is_self)?;
-        let has_left = member.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
+        let has_left = member.reason_code() == Some(ReasonCode::Left);
         (!has_left && !is_of_earlier_boot).then_some(member)
     }
 

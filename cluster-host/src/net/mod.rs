@@ -1,6 +1,7 @@
-//! Listening addresses, TLS, and the credentials of clients.
+//! Addresses, listening sockets, TLS, and the credentials of clients.
 
 mod access;
+mod address;
 mod bearer_token;
 #[cfg(feature = "cli")]
 mod client_credentials;
@@ -22,7 +23,9 @@ pub(crate) use self::client_credentials::CredentialFiles;
 pub(crate) use self::tls::TlsClient;
 #[cfg(feature = "tls")]
 pub(crate) use self::tls_client::TlsClient;
-pub(crate) use self::{access::Access, listener::ListeningSocket, socket::Socket, tls::Tls};
+pub(crate) use self::{
+    access::Access, address::host_and_port, listener::ListeningSocket, socket::Socket, tls::Tls,
+};
 pub use self::{
     access::AccessConfig,
     credential_file::CredentialFileError,

@@ -114,7 +114,7 @@ impl ReadinessInputs<'_> {
     /// Returns why the local node is not up. Its own reason may contain names and addresses.
     fn node_problem(&self) -> Option<&'static str> {
         let member = self.node.and_then(|name| self.snapshot.members.get(name));
-        let code = member.and_then(|member| member.reason.as_ref()?.code());
+        let code = member.and_then(|member| member.reason_code());
         match member.map(|member| member.state) {
             Some(MemberState::Up) => None,
             Some(MemberState::Leaving) if code == Some(ReasonCode::Terminating) => {

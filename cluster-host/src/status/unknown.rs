@@ -5,10 +5,11 @@
 use std::time::{Duration, SystemTime};
 
 use cluster_client::MemberFilter;
-use cluster_core::{Member, MemberState, Reason, ReasonCode, Snapshot, TopologyName};
+use cluster_core::{Member, MemberState, ReasonCode, Snapshot, TopologyName};
 
-/// Longest pause between the first answers of two members, after a start or an isolation, and longest time for all.
+/// Longest pause between the first answers of two members, after a start or an isolation.
 const RETURN_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Longest time for the first answers of all members.
 const RETURN_MAX: Duration = Duration::from_secs(5);
 /// Time in which all members become silent, when the network has failed. It is twice the default interval of gossip.
 const SILENCE_SPREAD_MAX: Duration = Duration::from_secs(10);
@@ -25,8 +26,10 @@ pub(crate) enum Unknown {
 }
 
 impl Unknown {
-    /// Returns why it is unknown which of some `members` are up, or which ones `topologies` report. If the caller
-    /// `has_answer` with some of them, that is enough, except while the members are returning one after the other.
+    /// Returns why a list may lack members that are up. The list selects `members`, in any state, from `topologies`.
+    ///
+    /// `has_answer` means that it is not empty. Such a list counts as complete, except while the members return
+    /// one after the other.
     pub(crate) fn of<'a>(
         snapshot: &Snapshot,
         topologies: impl Fn(&TopologyName) -> bool,
@@ -50,18 +53,12 @@ impl Unknown {
             return Some(Self::Isolated);
         }
         let is_alone = reached().next().is_none();
-        members.find_map(|member| match (member.state, code(member)) {
+        members.find_map(|member| match (member.state, member.reason_code()) {
             _ if member.is_self => None,
             (MemberState::Discovered, _) if member.reason.is_none() => Some(Self::Pending),
             (MemberState::Discovered, Some(ReasonCode::NotReady)) if is_returning => Some(Self::Pending),
-            (_, Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent))
-                if is_returning =>
-            {
-                Some(Self::Pending)
-            }
-            (_, Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent)) if is_alone => {
-                Some(Self::Isolated)
-            }
+            _ if is_lost(member) && is_returning => Some(Self::Pending),
+            _ if is_lost(member) && is_alone => Some(Self::Isolated),
             (_, Some(ReasonCode::Silent)) if is_recent(member, SILENCE_SPREAD_MAX) => Some(Self::Isolated),
             _ => None,
         })
@@ -83,9 +80,13 @@ impl Unknown {
 /// Whether the state of another member shows that the daemon has a network.
 fn is_reached(member: &Member) -> bool {
     let lives = matches!(member.state, MemberState::Up | MemberState::Leaving);
-    !member.is_self && (lives || code(member) == Some(ReasonCode::CheckFailed))
+    !member.is_self && (lives || member.reason_code() == Some(ReasonCode::CheckFailed))
 }
 
-fn code(member: &Member) -> Option<ReasonCode> {
-    member.reason.as_ref().and_then(Reason::code)
+/// Whether a fault of the local network can explain the state of a member.
+fn is_lost(member: &Member) -> bool {
+    matches!(
+        member.reason_code(),
+        Some(ReasonCode::Unreachable | ReasonCode::Unanswered | ReasonCode::Silent)
+    )
 }

@@ -1,5 +1,6 @@
 //! The local node: it is a member that is never connected.
 
+use super::scenario::{Connect, Scenario};
 use expect_test::expect;
 
 use super::check;
@@ -106,4 +107,12 @@ fn a_local_node_that_was_never_present_is_discovered() {
         present
             0.0 node_up a/2 up
     "#]]);
+}
+
+/// A registry may still return the entry that the node wrote while it was draining.
+#[test]
+fn the_own_entry_in_a_registry_does_not_make_the_local_node_leaving() {
+    let mut cluster = Scenario::with_heartbeats(Connect::None, "a");
+    cluster.list("a me!");
+    assert_eq!(cluster.local_state(), "up");
 }

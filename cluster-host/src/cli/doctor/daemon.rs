@@ -253,7 +253,7 @@ impl DaemonState {
         if node.state == MemberState::Up {
             return Check::pass("local node", format!("{} is up", node.name));
         }
-        if node.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Terminating) {
+        if node.reason_code() == Some(ReasonCode::Terminating) {
             let details =
                 format!("{} is leaving: its source has removed it, or reports that it will end", node.name);
             return Check::warn(

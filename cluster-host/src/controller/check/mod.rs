@@ -1,7 +1,7 @@
 //! Runs the check of the local application.
 
 mod http;
-mod sentinel;
+mod keep_alive;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
-use self::{http::HttpCheck, sentinel::Sentinel};
+use self::{http::HttpCheck, keep_alive::KeepAlive};
 use crate::{config::CheckConfig, platform};
 
 /// Number of consecutive failures that count by default.
@@ -111,8 +111,8 @@ async fn repeat(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let threshold = config.failure_threshold.map_or(THRESHOLD_DEFAULT, Into::into);
     let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
-    let mut sentinel =
-        HttpCheck::new(&config).map(|http| Sentinel::new(http, config.timeout.get(), is_refusal_final));
+    let mut keep_alive =
+        HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
@@ -123,7 +123,7 @@ async fn repeat(
         is_extra = tokio::select! {
             Ok(()) = draining.changed() => false,
             _ = ticks.tick() => false,
-            Some(()) = async { sentinel.as_mut()?.closed().await }, if !is_extra => true,
+            Some(()) = async { keep_alive.as_mut()?.closed().await }, if !is_extra => true,
         };
         let now = Instant::now();
         let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
@@ -136,7 +136,7 @@ async fn repeat(
         if !found.is_empty() || current.is_none() {
             sockets = found;
         }
-        let result = attempt(&config, sentinel.as_mut()).await;
+        let result = attempt(&config, keep_alive.as_mut()).await;
         let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
         failures = match &result {
             Ok(()) => 0,
@@ -163,9 +163,9 @@ async fn repeat(
             events.send(CheckEvent::Result(result.clone())).await.ok()?;
             reported = Some((result, now));
         }
-        match &mut sentinel {
-            Some(sentinel) if is_refused => sentinel.reset(),
-            Some(sentinel) => sentinel.verify().await,
+        match &mut keep_alive {
+            Some(keep_alive) if is_refused => keep_alive.reset(),
+            Some(keep_alive) => keep_alive.verify().await,
             None => {}
         }
     }
@@ -184,9 +184,9 @@ async fn listening_sockets(config: &CheckConfig) -> BTreeSet<u64> {
     }
 }
 
-async fn attempt(config: &CheckConfig, sentinel: Option<&mut Sentinel>) -> Result<(), Failure> {
-    let result = match sentinel {
-        Some(sentinel) => sentinel.check().await,
+async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
+    let result = match keep_alive {
+        Some(keep_alive) => keep_alive.check().await,
         None => timeout(config.timeout.get(), check_without_http(config)).await,
     };
     let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));

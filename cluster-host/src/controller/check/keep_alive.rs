@@ -12,7 +12,7 @@ use tokio::time::{Instant, error::Elapsed, sleep, timeout};
 use super::http::{Connection, HttpCheck};
 
 /// Time that a check may take beyond twice its last duration, before the open connection is closed.
-const PATIENCE: Duration = Duration::from_millis(50);
+const DELAY_MAX: Duration = Duration::from_millis(50);
 /// Wait after the end of the connection. The kernel may close the listening socket of a process a moment later.
 const CLOSING_DELAY: Duration = Duration::from_millis(10);
 /// First pause. An application that has just started may only be slow, so by default the next check repeats the trial.
@@ -20,7 +20,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 const PAUSE_FACTOR: u32 = 4;
 
-pub(super) struct Sentinel {
+pub(super) struct KeepAlive {
     http: HttpCheck,
     timeout: Duration,
     connection: Option<Connection>,
@@ -41,7 +41,7 @@ enum State {
     Harmless,
 }
 
-impl Sentinel {
+impl KeepAlive {
     pub(super) fn new(http: HttpCheck, timeout: Duration, is_enabled: bool) -> Self {
         let state = if is_enabled { State::Untested(Instant::now()) } else { State::Off };
         Self { http, timeout, connection: None, state, pause: PAUSE_MIN, duration: Duration::ZERO }
@@ -58,7 +58,7 @@ impl Sentinel {
         let mut started = Instant::now();
         let (mut early, mut is_harmless) = (None, None);
         if let Some(mut previous) = self.connection.take() {
-            early = timeout(self.timeout.min(2 * self.duration + PATIENCE), &mut request).await.ok();
+            early = timeout(self.timeout.min(2 * self.duration + DELAY_MAX), &mut request).await.ok();
             is_harmless = Some(matches!(early, Some(Ok(_))) && previous.closed().now_or_never().is_none());
         }
         let result = if let Some(result) = early {
