@@ -219,14 +219,15 @@ fn starts_and_stops_are_noticed_immediately() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = config(&server.url(), "60s");
     let cluster = Cluster::start(&plugins, &config, 2);
-    let first = &cluster.hosts[0];
     let (mut starts, mut stops) = (Vec::new(), Vec::new());
     for numbers in [[3, 4, 5], [6, 7, 8]] {
         let added = numbers.map(|number| {
             let name = format!("n{number}@127.0.0.1");
             let begin = now();
             let host = start(&plugins, &config, &name);
-            first.wait(&name, |view| view.up().contains(&*name));
+            for other in &cluster.hosts {
+                other.wait(&name, |view| view.up().contains(&*name));
+            }
             starts.push(begin.elapsed());
             host.wait("the first node", |view| view.up().contains(&*cluster.names[0]));
             host
@@ -242,7 +243,7 @@ fn starts_and_stops_are_noticed_immediately() {
     }
     starts.sort_unstable();
     stops.sort_unstable();
-    println!("start to node_up at another node: {starts:?}");
+    println!("start to node_up at the first two nodes: {starts:?}");
     println!("SIGTERM of three nodes to node_left at the other two: {stops:?}");
     assert!(starts.iter().chain(&stops).all(|time| *time < Duration::from_secs(30)));
 }

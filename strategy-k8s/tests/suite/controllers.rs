@@ -93,7 +93,9 @@ fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
         .unwrap()
     };
     let short = dns("myapp");
-    wait_for_hosts(&short, ["192.0.2.1".to_owned()].into_iter());
+    let has_nodes = |report: &Report| matches!(report, Report::Reset(view) if !view.nodes.is_empty());
+    short.wait_for_status(|status| status.health == Health::Degraded).unwrap();
+    assert!(!short.reports().iter().any(has_nodes), "the wildcard of corp.test is a node");
     let hosts =
         [service("myapp"), service("myapp.demo"), dns("myapp.demo.svc"), dns("myapp.demo.svc.cluster.local")];
     hosts.iter().for_each(|host| assert_eq!(host.next_view().unwrap().names(), [""; 0]));
@@ -119,7 +121,6 @@ fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
             status.health == health && status.reason.as_ref().is_some_and(is_cause)
         })
         .unwrap();
-        let has_nodes = |report: &Report| matches!(report, Report::Reset(view) if !view.nodes.is_empty());
         assert_eq!(host.reports().iter().any(has_nodes), health == Health::Running);
     }
 }
