@@ -125,11 +125,13 @@ impl Hosts {
         checks
     }
 
-    /// Whether another address accepts writes, or has a later timeline.
+    /// Whether another address accepts writes, has a later timeline, or could not be compared.
     fn is_contested(&self) -> bool {
         let survey = self.survey.borrow();
         let mut others = survey.observations.iter().filter(|(endpoint, _)| **endpoint != self.own);
-        others.any(|(_, other)| other.primary().is_some()) || self.later_read_only(self.own).is_some()
+        others.any(|(_, other)| other.primary().is_some())
+            || survey.failures().next().is_some()
+            || self.later_read_only(self.own).is_some()
     }
 
     /// Refuses a host that is older than the history allows.
@@ -141,9 +143,13 @@ impl Hosts {
         let Age::Refused { newest } = self.age else { return Ok(()) };
         let (host, (cause, fix)) = (self.describe(primary.endpoint), self.successor(primary.endpoint));
         let seconds = OLDER_AFTER.as_secs();
-        let refusal =
+        let refusal = if primary.successor.is_some() {
+            Reason::new(format!("{host} is a former primary: other nodes use timeline {newest}{cause}"))
+                .with_help(fix)
+        } else {
             Reason::new(format!("{host} is a former primary: this node has seen timeline {newest}{cause}"))
-                .with_help(format!("{fix}; otherwise, the former primary is used after {seconds} s"));
+                .with_help(format!("{fix}; otherwise, the former primary is used after {seconds} s"))
+        };
         let survey = self.survey.borrow();
         let reasons = [&refusal].into_iter().chain(survey.failures()).cloned();
         Err(Reason::join(reasons).unwrap_or(refusal))

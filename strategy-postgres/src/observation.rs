@@ -1,7 +1,7 @@
 //! State of one address of a host: whether the server there accepts writes, and its timeline.
 
 use cluster_sdk::{Check, Reason};
-use tokio_postgres::{Error, Row};
+use tokio_postgres::{Error, Row, types::Type};
 
 use crate::{
     connection::{Channels, Connection},
@@ -21,6 +21,15 @@ const STANDBY_IDENTITY: &str = "SELECT system_identifier,
         greatest(timeline_id, min_recovery_end_timeline)::bigint AS timeline
     FROM pg_control_system(), pg_control_checkpoint(), pg_control_recovery()";
 const START: &str = "SELECT pg_postmaster_start_time() AS started_at";
+/// Names a session at a former primary after the timeline that the node uses. That changes no data, and ends with the
+/// session.
+const SHOW_SUCCESSOR: &str =
+    "SELECT set_config('application_name', 'cluster-host uses timeline ' || $1, false)";
+/// Reads these names. Only sessions of the own role count. The session of a machine without power stays for hours, but
+/// is idle.
+const SUCCESSOR: &str = "SELECT
+        max(substring(application_name FROM '^cluster-host uses timeline ([0-9]{1,10})$')::bigint) AS timeline
+    FROM pg_stat_activity WHERE usename = session_user AND state_change > now() - interval '1 minute'";
 
 /// Result of the last attempt at one address.
 #[derive(Debug, Clone)]
@@ -126,7 +135,17 @@ pub(crate) async fn examine(endpoint: Endpoint, connection: &Connection) -> Resu
         None => (None, optional_row(connection, START).await?),
     };
     let started_at = start.and_then(|row| row.try_get("started_at").ok());
-    Ok(State::Writable(Primary { endpoint, identity, started_at }))
+    let shown = optional_row(connection, SUCCESSOR).await?.and_then(|row| row.try_get("timeline").ok());
+    let successor = identity
+        .zip(shown)
+        .and_then(|(own, timeline)| Some(Identity { timeline, ..own }).filter(|it| it.is_newer_than(own)));
+    Ok(State::Writable(Primary { endpoint, identity, started_at, successor }))
+}
+
+/// Shows at a former primary that this node uses a later timeline. Otherwise, a node that starts and reaches only the
+/// former primary could not detect the promotion.
+pub(crate) async fn show_successor(connection: &Connection, successor: Identity) -> Result<(), Error> {
+    connection.query(SHOW_SUCCESSOR, &[(&successor.timeline, Type::INT8)]).await.map(drop)
 }
 
 /// Returns `None` if the functions were revoked, or the server only resembles PostgreSQL.

@@ -19,10 +19,10 @@ use tokio::{
 
 use crate::{
     connection::{Channels, Connection},
-    observation::{Login, Observation, State},
+    observation::{Login, Observation, State, show_successor},
     options::PostgresConfig,
     settings::{Server, Settings},
-    timeline::{Endpoint, History},
+    timeline::{Endpoint, History, Identity},
 };
 
 /// Time for which the other hosts are awaited when one can be used. A frozen host causes this delay.
@@ -141,7 +141,16 @@ impl Monitor {
         let attempts = endpoints.into_iter().map(|endpoint| {
             let (server, connection) = (server.at(endpoint.address), kept.remove(&endpoint));
             async move {
-                let answer = timeout(ANSWER_WITHIN, login.observe(endpoint, &server, connection)).await;
+                let attempt = async {
+                    let (observation, connection) = login.observe(endpoint, &server, connection).await;
+                    if let Some((connection, own)) = connection.as_ref().zip(self.own_if_newer(&observation))
+                        && let Err(error) = show_successor(connection, own).await
+                    {
+                        tracing::debug!(%server, %error, "cannot show the timeline at a former primary");
+                    }
+                    (observation, connection)
+                };
+                let answer = timeout(ANSWER_WITHIN, attempt).await;
                 let (observation, connection) =
                     answer.unwrap_or_else(|_| (Observation::unanswered(&server), None));
                 self.survey.borrow_mut().observations.insert(endpoint, observation);
@@ -149,6 +158,12 @@ impl Monitor {
             }
         });
         join_all(attempts).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the identity of the host in use, if it is the successor of an observed primary.
+    fn own_if_newer(&self, other: &Observation) -> Option<Identity> {
+        let (own, other) = (self.survey.borrow().observations.get(&self.own)?.primary()?, other.primary()?);
+        own.identity.filter(|_| own.is_newer_than(other))
     }
 
     /// Returns the addresses to observe. After a failure, they are the previous ones.

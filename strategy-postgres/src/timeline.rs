@@ -34,6 +34,8 @@ pub(crate) struct Primary {
     pub(crate) identity: Option<Identity>,
     /// Start of the server, in microseconds. Two hosts with the same start are two ways to one server.
     pub(crate) started_at: Option<SystemTime>,
+    /// Later timeline that other nodes use, according to their sessions at this server.
+    pub(crate) successor: Option<Identity>,
 }
 
 /// Database of which a server is a copy, and the timeline of that copy.
@@ -100,7 +102,8 @@ impl Identity {
 impl History {
     pub(crate) fn has_newer(&self, primary: Primary) -> bool {
         let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.zip(primary.identity).is_some_and(|(known, identity)| known.identity.is_newer_than(identity))
+        let newest = primary.successor.or(known.map(|it| it.identity));
+        newest.zip(primary.identity).is_some_and(|(newest, identity)| newest.is_newer_than(identity))
     }
 
     /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so
@@ -113,10 +116,14 @@ impl History {
         }
     }
 
-    /// Handles the preferred one of the hosts that answer now.
+    /// Handles the preferred one of the hosts that answer now. A successor that other nodes use counts as one that
+    /// answers.
     pub(crate) fn handle(&self, primary: Primary, now: Instant) -> Age {
         let Some(identity) = primary.identity else { return Age::Newest };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(identity) = primary.successor {
+            *known = Some(Newest { identity, missed_since: None });
+        }
         let Some(Newest { identity: Identity { timeline: newest, .. }, missed_since }) =
             known.as_mut().filter(|it| it.identity.is_newer_than(identity))
         else {
@@ -140,6 +147,7 @@ mod tests {
             endpoint: Endpoint { host, address: None },
             identity: Some(Identity { system, timeline }),
             started_at: Some(SystemTime::UNIX_EPOCH),
+            successor: None,
         }
     }
 
@@ -158,6 +166,27 @@ mod tests {
         for (second, expected) in [(0, Age::Refused { newest: 2 }), (60, Age::Accepted { newest: 2 })] {
             history.handle_read_only(Identity { system: 7, timeline: 2 });
             assert_eq!(history.handle(primary(0, 7, 1), begin + Duration::from_secs(second)), expected);
+        }
+    }
+
+    #[test]
+    fn the_minute_begins_when_no_other_node_uses_the_successor() {
+        let (history, begin) = (History::default(), Instant::now());
+        let (refused, accepted) = (Age::Refused { newest: 2 }, Age::Accepted { newest: 2 });
+        let used = Some(Identity { system: 7, timeline: 2 });
+        for (second, successor, expected) in [
+            (0, used, refused),
+            (500, used, refused),
+            (559, None, refused),
+            (560, None, accepted),
+            (561, used, refused),
+        ] {
+            let former = Primary { successor, ..primary(0, 7, 1) };
+            assert_eq!(
+                history.handle(former, begin + Duration::from_secs(second)),
+                expected,
+                "at {second} s"
+            );
         }
     }
 

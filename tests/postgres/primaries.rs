@@ -109,6 +109,25 @@ fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
     cluster.assert_no_loss();
 }
 
+#[test]
+#[ignore = "make test-all"]
+fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
+    let ((old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
+    new.run("SELECT pg_promote()");
+    let mut cluster = Cluster::start(&plugins, &config, 2);
+    let shown =
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host uses timeline 2'";
+    cluster.hosts[0].wait_for("the sessions at the former primary", || (old.run(shown) == "2").then_some(()));
+    new.run("ALTER ROLE app NOLOGIN");
+    let late = start(&plugins, &config, "n3@127.0.0.1");
+    late.wait_health("t", "degraded", &["(timeline 1) is a former primary: other nodes use timeline 2"]);
+    assert!(!old.has_table("cluster_nodes"), "a node has written to the former primary");
+    new.run("ALTER ROLE app LOGIN");
+    cluster.names.push("n3@127.0.0.1".to_owned());
+    cluster.hosts.push(late);
+    cluster.assert_no_loss();
+}
+
 /// Two poolers in front of one server look the same.
 #[test]
 #[ignore = "make test-all"]
