@@ -115,7 +115,7 @@ mod tests {
 
     fn records(lasts: impl IntoIterator<Item = u8>, ttl: u32) -> Records {
         let data = lasts.into_iter().map(|last| RData::A(A::new(10, 0, 0, last))).collect();
-        Records { data, glue: Vec::new(), ttl }
+        Records { data, ttl, ..Records::default() }
     }
 
     fn failure(name: &str) -> LookupError {

@@ -154,7 +154,7 @@ mod tests {
 
     fn names(naming: &Naming, data: Vec<RData>) -> (Vec<String>, usize) {
         let (nodes, errors) =
-            naming.nodes(&"app".parse().unwrap(), &Records { data, glue: Vec::new(), ttl: 1 });
+            naming.nodes(&"app".parse().unwrap(), &Records { data, ttl: 1, ..Records::default() });
         (nodes.iter().map(|node| node.name().to_string()).collect(), errors.len())
     }
 
@@ -187,7 +187,7 @@ mod tests {
     fn each_address_is_a_node() {
         let naming = Naming::addresses(&[], IpFamily::Both);
         let data = vec![RData::A(A::new(10, 0, 0, 1)), RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))];
-        let records = Records { data, glue: Vec::new(), ttl: 1 };
+        let records = Records { data, ttl: 1, ..Records::default() };
         let (nodes, _) = naming.nodes(&"app".parse().unwrap(), &records);
         let shown: Vec<_> =
             nodes.iter().map(|node| (node.name().as_str(), node.addresses().next().unwrap())).collect();
@@ -211,8 +211,10 @@ mod tests {
         let owner = |text| Name::from_ascii(text).unwrap();
         let glue =
             vec![(owner("A."), IpAddr::from([10, 0, 0, 1])), (owner("b."), IpAddr::from([10, 0, 0, 2]))];
-        let (nodes, _) =
-            naming.nodes(&"app".parse().unwrap(), &Records { data: vec![srv(1, "a.")], glue, ttl: 1 });
+        let (nodes, _) = naming.nodes(
+            &"app".parse().unwrap(),
+            &Records { data: vec![srv(1, "a.")], glue, ..Records::default() },
+        );
         assert_eq!(nodes[0].addresses().collect::<Vec<_>>(), ["10.0.0.1"]);
     }
 }

@@ -72,9 +72,14 @@ impl Resolver {
         let (mut denied_by, mut exists) = (None, false);
         for candidate in candidates {
             let mut lookup = self.lookup_absolute(&candidate, kinds).await;
-            let is_guess = in_use != Some(&candidate) && !candidate.eq_ignore_root(written);
-            if is_guess && self.is_wildcard(&lookup, kinds).await {
-                wildcards.push(LookupError::Wildcard(candidate));
+            // A wildcard also answers for the name in use, as soon as its own records are deleted.
+            let may_be_wildcard =
+                !candidate.eq_ignore_root(written) && !self.search.is_in_cluster(&candidate);
+            if may_be_wildcard && self.is_wildcard(&lookup, kinds).await {
+                wildcards.push(LookupError::Wildcard(candidate.clone()));
+                if in_use == Some(&candidate) {
+                    return Lookup { found: no_records(kinds), skipped: wildcards, ..Lookup::default() };
+                }
                 continue;
             }
             if lookup.name.is_some() || in_use == Some(&candidate) {
@@ -111,10 +116,14 @@ impl Resolver {
         lookup.found.values().flat_map(|records| &records.data).all(|data| others.contains(&data))
     }
 
-    /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless. Such a Service has
-    /// one address of each family, and is the target of its own SRV records. A headless one has its pods there.
+    /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless, or an alias of one. Such
+    /// a Service has one address of each family, and is the target of its own SRV records. A headless one has its pods
+    /// there. CoreDNS 1.8.4 shows the alias of an `ExternalName` only in answers with addresses.
     pub(crate) async fn check_headless(&self, lookup: &Lookup) -> Result<(), LookupError> {
-        let Some(name) = lookup.name.as_ref().filter(|name| is_service_name(name)) else { return Ok(()) };
+        let canonical = lookup.found.values().find_map(|records| records.canonical.as_ref());
+        let Some(name) = canonical.or(lookup.name.as_ref()).filter(|name| is_service_name(name)) else {
+            return Ok(());
+        };
         let is_target = |records: &Records| {
             records.data.iter().any(|data| matches!(data, RData::SRV(srv) if srv.target == *name))
         };
@@ -163,6 +172,8 @@ impl Resolver {
             match answer {
                 Response::Records(mut records) => {
                     records.ttl = records.ttl.min(alias.ttl);
+                    records.canonical =
+                        records.canonical.or_else(|| (alias.count > 0).then_some(alias.target));
                     return Ok(QueryResult::Records(records));
                 }
                 Response::NoData => return Ok(QueryResult::Records(Records::default())),

@@ -35,6 +35,8 @@ pub(crate) enum Response {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Records {
     pub(crate) data: Vec<RData>,
+    /// Name that has the records, if the queried name is an alias.
+    pub(crate) canonical: Option<Name>,
     /// Addresses of the targets, if the server added them.
     pub(crate) glue: Vec<(Name, IpAddr)>,
     /// Time in seconds until the first record, or the first alias on the way, expires.
@@ -60,7 +62,13 @@ pub(crate) fn parse(message: &Message, name: &Name, kind: RecordType) -> Result<
     let records: Vec<_> = records(message, &alias.target, kind).collect();
     if let Some(ttl) = records.iter().map(|record| ttl(record)).min() {
         let data = records.iter().map(|record| record.data.clone()).collect();
-        return Ok(Response::Records(Records { data, glue: glue(message), ttl: alias.ttl.min(ttl) }));
+        let canonical = (alias.count > 0).then(|| alias.target.clone());
+        return Ok(Response::Records(Records {
+            data,
+            canonical,
+            glue: glue(message),
+            ttl: alias.ttl.min(ttl),
+        }));
     }
     match code {
         ResponseCode::NXDomain if alias.count > 0 => Err(ServerError::DanglingAlias(alias.target)),

@@ -88,7 +88,7 @@ mod tests {
         /// Returns the number of records after this answer, or `None` if there may be more.
         fn answer(&mut self, lasts: impl IntoIterator<Item = u8>, ttl: u32) -> Option<usize> {
             let data = lasts.into_iter().map(|last| RData::A(A::new(10, 0, 0, last))).collect();
-            let mut records = Records { data, glue: Vec::new(), ttl };
+            let mut records = Records { data, ttl, ..Records::default() };
             self.1 += INTERVAL;
             (self.0.handle_answer(self.1, &mut records) == Completeness::Complete)
                 .then_some(records.data.len())

@@ -119,6 +119,21 @@ fn a_wildcard_of_a_search_domain_is_never_used() {
 
 #[test]
 #[ignore = "needs knotd"]
+fn a_wildcard_does_not_replace_the_name_in_use() {
+    let knot = Knot::start(&[("api.", ""), ("a.example.", "* 60 A 127.0.0.9\napi 60 A 127.0.0.2")]);
+    let scratch = tempfile::tempdir().unwrap();
+    let file = scratch.path().join("resolv.conf");
+    fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example\n", knot.port())).unwrap();
+    let topology = start(&file, "api");
+    topology.wait_complete(&["app@127.0.0.2"]);
+    knot.change("a.example.", &["api 60 A"], &[]);
+    topology.wait_complete(&[]);
+    knot.change("a.example.", &[], &["api 60 A 127.0.0.3"]);
+    topology.wait_complete(&["app@127.0.0.3"]);
+}
+
+#[test]
+#[ignore = "needs knotd"]
 fn uses_a_changed_file_and_reports_an_invalid_one() {
     let first = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let second = Knot::start(&[("example.", "api 60 A 127.0.0.3")]);

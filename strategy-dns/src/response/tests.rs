@@ -43,7 +43,7 @@ fn parsed(
 
 fn found(lasts: &[u8], ttl: u32) -> Result<Response, ServerError> {
     let data = lasts.iter().map(|last| RData::A(A(Ipv4Addr::new(10, 0, 0, *last)))).collect();
-    Ok(Response::Records(Records { data, glue: Vec::new(), ttl }))
+    Ok(Response::Records(Records { data, ttl, ..Records::default() }))
 }
 
 use ResponseCode::{NXDomain, NoError, Refused, ServFail};
@@ -62,7 +62,9 @@ fn returns_only_the_records_of_the_name() {
 #[test]
 fn follows_aliases() {
     let chain = vec![a("c.", 30, 1), cname("b.", 7, "c."), cname("a.", 60, "B.")];
-    assert_eq!(parsed(NoError, chain, vec![]), found(&[1], 7));
+    let data = vec![RData::A(A::new(10, 0, 0, 1))];
+    let records = Records { data, canonical: Some(name("c.")), glue: Vec::new(), ttl: 7 };
+    assert_eq!(parsed(NoError, chain, vec![]), Ok(Response::Records(records)));
     let open = parsed(NoError, vec![cname("a.", 60, "b.")], vec![]);
     assert_eq!(open, Ok(Response::Alias(Alias { target: name("b."), ttl: 60, count: 1 })));
     let dangling = parsed(NXDomain, vec![cname("a.", 60, "b.")], vec![]);

@@ -110,11 +110,20 @@ fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": "web", "namespace": NAMESPACE },
         "spec": { "selector": { "app": "myapp" }, "ports": [{ "port": 80 }] },
     }));
+    for target in ["web", "myapp"] {
+        deployment.cluster.apply(json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": { "name": format!("to-{target}"), "namespace": NAMESPACE },
+            "spec": { "type": "ExternalName", "externalName": format!("{target}.demo.svc.cluster.local") },
+        }));
+    }
     let options = json!({ "service": "web", "namespace": NAMESPACE, "application_name": "myapp" });
     let by_name = TestHost::discover::<KubernetesDnsSrv>(config(options)).unwrap();
-    for (host, health) in
-        [(service("web"), Health::Degraded), (by_name, Health::Degraded), (dns("web"), Health::Running)]
-    {
+    for (host, health) in [
+        (service("web"), Health::Degraded),
+        (service("to-web"), Health::Degraded),
+        (by_name, Health::Degraded),
+        (dns("web"), Health::Running),
+    ] {
         let is_cause =
             |reason: &Reason| reason.message().contains("web.demo.svc.cluster.local. is not headless");
         host.wait_for_status(|status| {
@@ -123,6 +132,8 @@ fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
         .unwrap();
         assert_eq!(host.reports().iter().any(has_nodes), health == Health::Running);
     }
+    let pods = deployment.scale(1);
+    wait_for_hosts(&service("to-myapp"), pods.iter().map(|[_, four]| four.clone()));
 }
 
 /// libcluster 3.5.0 reads `status.podIP` or the Endpoints. Both have only the primary family.
