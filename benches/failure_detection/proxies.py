@@ -125,7 +125,7 @@ class Site:
     def start(self, machine, command):
         with self.network.inside(machine):
             output = subprocess.DEVNULL
-            self.processes.append(spawn(command, cwd=ROOT / "tests/services", stdout=output, stderr=output))
+            self.processes.append(spawn(command, cwd=ROOT / "tests/e2e/liveness/services", stdout=output, stderr=output))
         return self.processes[-1]
 
     def start_applications(self):

@@ -18,7 +18,7 @@ use self::fake_host::{
 use super::Limits;
 use crate::net::{ListenAddress, Socket};
 
-#[path = "../../../../tests/contract.rs"]
+#[path = "../../../../tests/e2e/harness/contract.rs"]
 pub(super) mod contract;
 
 mod access;

@@ -1,0 +1,203 @@
+//! The DNS interface of a running daemon, watchers, and lists that are unknown. `proxies` has the real clients.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::{TcpStream, UdpSocket},
+    time::Duration,
+};
+
+use hickory_proto::{
+    op::{Message, Query},
+    rr::{Name, RecordType},
+};
+use serde_json::{Value, json};
+use test_support::{DEADLINE, free_port, wait_for, wait_until, write_file};
+
+use crate::harness::{
+    clients::metric,
+    host::{BASIC, GOSSIP, Host, Launch, Plugins, outcome, private_directory},
+    lab,
+};
+
+fn query(service: &str) -> Vec<u8> {
+    let name = Name::from_ascii(format!("{service}.service.cluster.internal.")).unwrap();
+    Message::query().add_query(Query::query(name, RecordType::SRV)).to_vec().unwrap()
+}
+
+/// Returns the sorted ports of the answers, or the code of a response without any.
+fn summary(response: &[u8]) -> String {
+    let response = Message::from_vec(response).unwrap();
+    let port =
+        |record: &hickory_proto::rr::Record| record.data.to_string().split(' ').nth(2).unwrap().to_owned();
+    let mut ports: Vec<_> = response.answers.iter().map(port).collect();
+    ports.sort();
+    if ports.is_empty() { format!("{:?}", response.response_code) } else { ports.join(" ") }
+}
+
+/// Sends a query by UDP until a response arrives.
+fn ask(port: u16, service: &str) -> String {
+    wait_for("a response", || {
+        let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
+        socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+        socket.connect(("127.0.0.1", port)).unwrap();
+        let bytes = socket.send(&query(service)).and_then(|_| socket.recv(&mut buffer)).ok()?;
+        Some(summary(&buffer[..bytes]))
+    })
+}
+
+fn status(host: &Host, path: &str) -> u16 {
+    host.client().get(path).unwrap().status().as_u16()
+}
+
+#[test]
+fn unknown_members_are_never_an_empty_list() {
+    let (plugins, directory, port) = (Plugins::with(&[BASIC]), private_directory(), free_port());
+    let [web, db] = ["web", "db"].map(|name| directory.path().join(name));
+    let topology = |name: &str, path| {
+        format!(
+            "[topologies.{name}]\nstrategy = \"file\"\nconnect = \"none\"\nconfig = {{ path = {path:?}, interval = \"100ms\" }}\n"
+        )
+    };
+    let config = format!(
+        "node = {{ name = \"me@127.0.0.1\", addresses = [\"127.0.0.1:1\"] }}\ndns.listen = \"127.0.0.1:{port}\"\n{}{}",
+        topology("web", &web),
+        topology("db", &db)
+    );
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.members();
+    assert_eq!([ask(port, "web"), ask(port, "db")], ["ServFail"; 2]);
+    assert_eq!(status(&host, "/v1/prometheus/targets"), 503);
+    let (code, list, warnings) = outcome(&host.cli("members"));
+    assert!(
+        code == Some(0) && list.contains("me@127.0.0.1") && warnings.contains("topology db has not answered"),
+        "{warnings}"
+    );
+
+    let named = json!({ "name": "named@h", "addresses": ["localhost:2"], "attributes": { "zone": "a" } });
+    write_file(&web, &json!(["me@127.0.0.1", named]).to_string());
+    host.wait_for("the listed nodes", || (ask(port, "web") == "1 2").then_some(()));
+    assert_eq!(ask(port, "db"), "ServFail");
+    assert_eq!(status(&host, "/v1/prometheus/targets?topology=db"), 503);
+    assert_eq!(status(&host, "/v1/members?topology=db&attribute=zone=a&format=text"), 503);
+    let targets = |query: &str| {
+        let groups = host.get(&format!("/v1/prometheus/targets?{query}"));
+        Value::from_iter(groups.as_array().unwrap().iter().map(|group| group["targets"][0].clone()))
+    };
+    assert_eq!(targets("topology=web"), json!(["127.0.0.1:1", "localhost:2"]));
+    assert_eq!(targets("attribute=zone=a&state=up,leaving"), json!(["localhost:2"]));
+
+    write_file(&db, "[]");
+    host.wait_for("the empty list", || (ask(port, "db") == "NXDomain").then_some(()));
+    assert_eq!(targets("topology=db"), json!([]));
+    assert_eq!(outcome(&host.cli("members")).2, "");
+}
+
+#[test]
+fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
+    let (plugins, port) = (Plugins::with(&[]), free_port());
+    let node = "name = \"me@h\", addresses = [\"127.0.0.1:1\"], attributes.service = \"web\"";
+    let config = format!("node = {{ {node} }}\ndns.listen = \"127.0.0.1:{port}\"");
+    let launch = Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() };
+    let host = Host::start(launch.clone());
+    host.wait_up(&["me@h"]);
+    assert_eq!(ask(port, "web"), "1");
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    wait_until("the counted queries", || {
+        socket.send_to(&query("web")[..20], ("127.0.0.1", port)).unwrap();
+        metric(&host, "cluster_dns_queries_total{result=\"malformed\"}") > 0
+    });
+    let connect = |_| TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let (_idle, mut stream) = (Vec::from_iter((0..200).map(connect)), connect(0));
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    let framed = |query: Vec<u8>| [vec![0, u8::try_from(query.len()).unwrap()], query].concat();
+    stream.write_all(&[framed(query("web")), framed(query("other"))].concat()).unwrap();
+    for expected in ["1", "NXDomain"] {
+        let mut length = [0; 2];
+        stream.read_exact(&mut length).unwrap();
+        let mut response = vec![0; u16::from_be_bytes(length).into()];
+        stream.read_exact(&mut response).unwrap();
+        assert_eq!(summary(&response), expected);
+    }
+    assert!(metric(&host, "cluster_dns_queries_total{result=\"dropped\"}") > 0);
+
+    let second = Host::start(launch);
+    assert_eq!(second.wait_end().code(), Some(2));
+    assert!(second.log().contains("set another `listen` in [dns]"), "{}", second.log());
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_watcher_of_two_clusters_does_not_merge_them() {
+    lab::run(4, |lab| {
+        lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
+        let start = |machine: usize, table: &str, seeds: &[usize]| {
+            let topology = |seed: &usize| {
+                let config =
+                    format!("unicast = [\"{}\"], heartbeat_interval = \"100ms\"", lab.address(*seed));
+                format!(
+                    "[topologies.t{seed}]\nconnect = \"none\"\nstrategy = \"gossip\"\nconfig = {{ {config} }}\n"
+                )
+            };
+            let config = format!("{table}\n{}", seeds.iter().map(topology).collect::<String>());
+            let (plugins, starter) = (lab.plugins().to_owned(), lab.starter(machine));
+            Host::start(Launch { config, plugins, starter, ..Launch::default() })
+        };
+        let member =
+            |(machine, seed)| start(machine, &format!("node.name = \"{}\"", lab.node(machine)), &[seed]);
+        let [alone, first, _second] = [(2, 2), (3, 3), (4, 3)].map(member);
+        let watcher = start(1, "", &[2, 3]);
+        watcher.wait_up(&lab.nodes(2..=4));
+        assert!(watcher.log().contains("have the same port and secret"), "{}", watcher.log());
+        let before = alone.counter("t2", "datagrams_accepted");
+        alone.wait_for("further heartbeats", || {
+            (alone.counter("t2", "datagrams_accepted") > before + 60).then_some(())
+        });
+        assert_eq!((alone.view().members.len(), first.view().members.len()), (1, 2));
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
+    lab::run(4, |lab| {
+        let plugins = Plugins::with(&[GOSSIP]);
+        lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
+        let start = |machine: usize, table: &str| {
+            let config = format!(
+                "{table}\nfailure_detector = {{ secret = \"s\", timeout = \"3s\" }}\n[topologies.web]\nconnect = \"none\"\n\
+                 strategy = \"authenticated_gossip\"\nconfig = {{ secret = \"s\", unicast = [\"10.77.0.2\"], heartbeat_interval = \"1s\" }}"
+            );
+            let (plugins, starter) = (plugins.path().to_owned(), lab.starter(machine));
+            Host::start(Launch { config, plugins, starter, ..Launch::default() })
+        };
+        let member = |machine: usize| {
+            let (name, address) = (lab.node(machine), lab.address(machine));
+            start(machine, &format!("node = {{ name = \"{name}\", addresses = [\"{address}:{machine}\"] }}"))
+        };
+        let watcher = start(1, "dns.listen = \"127.0.0.1:8600\"");
+        let wait = |expected: &str| {
+            watcher.wait_for(expected, || (lab.within(1, || ask(8600, "web")) == expected).then_some(()));
+        };
+        watcher.wait_health("web", "degraded", &["no node has answered yet"]);
+        assert_eq!(lab.within(1, || ask(8600, "web")), "ServFail");
+
+        let [seed, second] = [2, 3].map(member);
+        wait("2 3");
+        let third = member(4);
+        wait("2 3 4");
+        for host in [&watcher, &seed, &second, &third] {
+            host.wait_up(&lab.nodes(2..=4));
+        }
+        assert_eq!(outcome(&watcher.cli("wait --members 4 --timeout 100ms")).0, Some(1));
+        assert!(second.cli("drain").status.success());
+        wait("2 4");
+        seed.kill();
+        watcher.wait("the result of the detector", |view| {
+            view.members[&lab.node(2)]["reason_code"] == "stopped"
+        });
+        third.terminate();
+        wait("NXDomain");
+        let is_member = |node: &String| lab.nodes(2..=4).contains(node);
+        assert!(watcher.view().members.keys().chain(second.view().members.keys()).all(is_member));
+    });
+}

@@ -1,0 +1,10 @@
+//! Ways in which other programs read the members: HTTP, DNS, probes, metrics and the web page.
+
+mod dns_interface;
+mod many_clients;
+mod members_and_events;
+mod metrics;
+mod probes;
+mod prometheus;
+mod remote_access;
+mod web_page;

@@ -1,0 +1,275 @@
+//! Metrics, alert rules and the dashboard, checked with `prometheus` and `promtool` (Debian package
+//! `prometheus`).
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::Write as _,
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use test_support::{DEADLINE, Process, free_port, http::Client, tied};
+
+use crate::harness::{
+    clients::{probe, probes},
+    host::{Host, Launch, outcome, private_directory},
+    lan::Lan,
+};
+
+fn contrib(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../contrib").join(path)
+}
+
+fn promtool(arguments: &[&str], input: &str) -> Output {
+    let mut command = Command::new("promtool");
+    command.args(arguments).current_dir(contrib("prometheus"));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command
+        .spawn()
+        .unwrap_or_else(|error| panic!("promtool (package prometheus) cannot be run: {error}"));
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+/// `promtool` accepts the names, types and descriptions of all metrics.
+#[test]
+#[ignore = "make test-all"]
+fn prometheus_accepts_the_metrics() {
+    let lan = Lan::new();
+    let (port, line) = probes();
+    let alice = lan.start_with(line + &lan.config("alice@127.0.0.1", ""));
+    alice.wait_for("a datagram", || (alice.counter("lan", "datagrams_own") > 0).then_some(()));
+    let (status, text) = probe(port, "/metrics", DEADLINE).unwrap();
+    assert_eq!(status, 200);
+    assert!(text.contains("cluster_gossip_datagrams_total{topology=\"lan\",result=\"own\"}"), "{text}");
+    let checked = outcome(&promtool(&["check", "metrics"], &text));
+    assert_eq!(checked, (Some(0), String::new(), String::new()), "{text}");
+}
+
+/// `cluster-host.test.yml` has the expected alerts for sample data.
+#[test]
+#[ignore = "make test-all"]
+fn alert_rules_are_valid_and_pass_their_tests() {
+    for arguments in
+        [["check", "rules", "cluster-host.rules.yml"], ["test", "rules", "cluster-host.test.yml"]]
+    {
+        let (code, out, errors) = outcome(&promtool(&arguments, ""));
+        assert_eq!(code, Some(0), "{out}{errors}");
+        assert!(out.contains("SUCCESS"), "{out}{errors}");
+    }
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn prometheus_accepts_all_expressions_of_the_dashboard() {
+    let text = fs::read_to_string(contrib("grafana/cluster-host.json")).unwrap();
+    let mut found = Vec::new();
+    expressions(&serde_json::from_str(&text).unwrap(), &mut found);
+    assert!(found.len() > 20, "{found:?}");
+    let rules = found.iter().enumerate().map(|(index, expression)| {
+        let expression = expression.replace("$__rate_interval", "1m");
+        format!("  - record: r{index}\n    expr: {}\n", Value::from(expression))
+    });
+    let scratch = private_directory();
+    let file = scratch.path().join("dashboard.yml");
+    fs::write(&file, format!("groups:\n- name: dashboard\n  rules:\n{}", rules.collect::<String>())).unwrap();
+    let (code, out, errors) = outcome(&promtool(&["check", "rules", file.to_str().unwrap()], ""));
+    assert_eq!(code, Some(0), "{out}{errors}");
+}
+
+/// Collects all expressions in the JSON of a dashboard.
+fn expressions(value: &Value, found: &mut Vec<String>) {
+    match value {
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                match value {
+                    Value::String(text) if key == "expr" => found.push(text.clone()),
+                    value => expressions(value, found),
+                }
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| expressions(item, found)),
+        _ => {}
+    }
+}
+
+/// A Prometheus server. It ends when this value is dropped.
+struct Prometheus {
+    process: Process,
+    client: Client,
+    _scratch: TempDir,
+}
+
+impl Prometheus {
+    /// Starts Prometheus with these `scrape_configs`. It scrapes each second, and evaluates our alert rules
+    /// without their delays.
+    fn start(scrapes: &str) -> Self {
+        let scratch = private_directory();
+        let rules = fs::read_to_string(contrib("prometheus/cluster-host.rules.yml")).unwrap();
+        let without_delay = |line: &str| match line.trim().strip_prefix("for: ") {
+            Some(_) => "        for: 0s\n".to_owned(),
+            None => format!("{line}\n"),
+        };
+        fs::write(scratch.path().join("rules.yml"), rules.lines().map(without_delay).collect::<String>())
+            .unwrap();
+        let config = format!(
+            "global: {{ scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s }}\n\
+             rule_files: [rules.yml]\n{scrapes}"
+        );
+        let file = scratch.path().join("prometheus.yml");
+        fs::write(&file, config).unwrap();
+        let port = free_port();
+        let mut command = tied("prometheus");
+        command.arg(format!("--config.file={}", file.display()));
+        command.arg(format!("--storage.tsdb.path={}", scratch.path().join("data").display()));
+        command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
+        Self { process: Process::start(&mut command), client: Client::port(port), _scratch: scratch }
+    }
+
+    fn get(&self, path: &str) -> Option<Value> {
+        serde_json::from_str(self.client.get(path).ok()?.body()).ok()
+    }
+
+    /// Returns the instances and values of an expression, sorted.
+    fn instances(&self, expression: &str) -> Option<Vec<(String, f64)>> {
+        let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let answer = self.get(&format!("/api/v1/query?query={encoded}"))?;
+        let samples = answer["data"]["result"].as_array()?;
+        let mut instances: Vec<(String, f64)> = samples
+            .iter()
+            .map(|sample| {
+                let instance = sample["metric"]["instance"].as_str().unwrap_or_default();
+                (instance.to_owned(), sample["value"][1].as_str().unwrap().parse().unwrap())
+            })
+            .collect();
+        instances.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+        Some(instances)
+    }
+
+    /// Returns the values of an expression, sorted.
+    fn query(&self, expression: &str) -> Option<Vec<f64>> {
+        let mut values: Vec<f64> = self.instances(expression)?.into_iter().map(|(_, value)| value).collect();
+        values.sort_by(f64::total_cmp);
+        Some(values)
+    }
+
+    /// Returns the names and instances of all firing alerts.
+    fn firing(&self) -> Option<Vec<(String, String)>> {
+        let answer = self.get("/api/v1/alerts")?;
+        let alerts = answer["data"]["alerts"].as_array()?;
+        let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
+        let text =
+            |alert: &Value, label: &str| alert["labels"][label].as_str().unwrap_or_default().to_owned();
+        Some(firing.map(|alert| (text(alert, "alertname"), text(alert, "instance"))).collect())
+    }
+
+    #[track_caller]
+    fn wait<T>(&self, what: &str, mut find: impl FnMut(&Self) -> Option<T>) -> T {
+        self.process.wait_for(what, || find(self))
+    }
+}
+
+/// No alert fires while three daemons see the same members. When one is killed, `ClusterHostDown` fires, and
+/// each other daemon reports the member that is down.
+#[test]
+#[ignore = "make test-all"]
+fn an_alert_fires_when_a_daemon_is_killed() {
+    let lan = Lan::new();
+    let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
+    let names = ["alice", "bob", "carol"].map(|name| format!("{name}@127.0.0.1"));
+    let hosts: Vec<(u16, Host)> = names
+        .iter()
+        .map(|name| {
+            let (port, line) = probes();
+            (port, lan.start_with(line + &lan.config(name, quick)))
+        })
+        .collect();
+    for (_, host) in &hosts {
+        host.wait_up(&names);
+    }
+    let targets: Vec<_> = hosts.iter().map(|(port, _)| format!("\"127.0.0.1:{port}\"")).collect();
+    let prometheus = Prometheus::start(&format!(
+        "scrape_configs:\n- job_name: cluster-host\n  static_configs:\n  - targets: [{}]\n",
+        targets.join(", ")
+    ));
+    prometheus.wait("three targets", |server| (server.query("up")? == [1.0; 3]).then_some(()));
+    let distinct_hashes = "count(count_values(\"view\", cluster_topology_members_hash{topology=\"lan\"}))";
+    let hash = prometheus.wait("three daemons with the same members", |server| {
+        let hashes = server.query("cluster_topology_members_hash")?;
+        (hashes.len() == 3 && server.query(distinct_hashes)? == [1.0]).then(|| hashes[0])
+    });
+    prometheus.wait("three members that are up", |server| {
+        (server.query("cluster_members{state=\"up\"}")? == [3.0; 3]).then_some(())
+    });
+    let rules = prometheus.wait("an evaluation of the rules", |server| {
+        let groups = server.get("/api/v1/rules")?;
+        let rules = groups["data"]["groups"][0]["rules"].as_array()?.clone();
+        rules.iter().all(|rule| rule["health"] == "ok").then_some(rules)
+    });
+    assert!(rules.len() > 10, "{rules:?}");
+    prometheus.wait("no firing alert", |server| server.firing()?.is_empty().then_some(()));
+    let (port, carol) = &hosts[2];
+    carol.kill();
+    let expected = ("ClusterHostDown".to_owned(), format!("127.0.0.1:{port}"));
+    prometheus.wait("the alert", |server| server.firing()?.contains(&expected).then_some(()));
+    prometheus.wait("two daemons with the same new members", |server| {
+        let hashes = server.query("cluster_topology_members_hash")?;
+        (hashes.len() == 2 && hashes[0] == hashes[1] && hashes[0] != hash).then_some(())
+    });
+    let others =
+        hosts[..2].iter().map(|(port, _)| ("ClusterMembersDown".to_owned(), format!("127.0.0.1:{port}")));
+    let expected: BTreeSet<_> = others.chain([expected]).collect();
+    prometheus.wait("the alerts of the others", |server| {
+        (server.firing()?.into_iter().collect::<BTreeSet<_>>() == expected).then_some(())
+    });
+}
+
+/// Returns the configuration from the guide in which a daemon lists the targets, with the ports of this test.
+fn discovery(api: u16, probes: u16) -> String {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/monitoring.md");
+    let page = fs::read_to_string(page).unwrap();
+    let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+    let block = blocks.find(|block| block.contains("http_sd_configs:")).unwrap();
+    let url = "url: http://127.0.0.1:4444/v1/prometheus/targets?port=4445&state=any\n";
+    assert!(block.contains(url), "{block}");
+    let actual = url.replace("4444", &api.to_string()).replace("4445", &probes.to_string());
+    block.replace(url, &format!("{actual}        refresh_interval: 1s\n"))
+}
+
+/// Prometheus reads its targets from one daemon, so it scrapes new members, and no members that left. When
+/// this daemon is killed, Prometheus keeps the last targets, and `ClusterHostDown` fires.
+#[test]
+#[ignore = "make test-all"]
+fn scrapes_the_targets_that_a_daemon_lists() {
+    let lan = Lan::new();
+    let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
+    let (api, port) = (free_port(), free_port());
+    // A target is the host part of a node name, with the port that all daemons use.
+    let start = |node: &str, listen: Option<String>| {
+        let ip = node.split_once('@').unwrap().1;
+        let line = format!("api.probe_listen = \"{ip}:{port}\"\n");
+        let config = line + &lan.config(node, quick);
+        let plugins = lan.plugins.path().to_owned();
+        Host::start(Launch { config, plugins, listen, ..Launch::default() })
+    };
+    let [alice, bob, carol] = ["alice@127.0.0.1", "bob@127.0.0.2", "carol@127.0.0.3"];
+    let first = start(alice, Some(format!("127.0.0.1:{api}")));
+    let _bob = start(bob, None);
+    let prometheus = Prometheus::start(&discovery(api, port));
+    let wait = |what: &str, expected: &[(&str, f64)]| {
+        let expected: Vec<_> = expected.iter().map(|(node, is_up)| ((*node).to_owned(), *is_up)).collect();
+        prometheus.wait(what, |server| (server.instances("up")? == expected).then_some(()));
+    };
+    wait("two targets", &[(alice, 1.0), (bob, 1.0)]);
+    let third = start(carol, None);
+    wait("three targets", &[(alice, 1.0), (bob, 1.0), (carol, 1.0)]);
+    assert!(third.terminate().success());
+    wait("two targets again", &[(alice, 1.0), (bob, 1.0)]);
+    first.kill();
+    wait("one target that is down", &[(alice, 0.0), (bob, 1.0)]);
+    let expected = ("ClusterHostDown".to_owned(), alice.to_owned());
+    prometheus.wait("the alert", |server| server.firing()?.contains(&expected).then_some(()));
+}

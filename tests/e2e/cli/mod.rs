@@ -1,0 +1,6 @@
+//! Commands other than `run`.
+
+mod discover;
+mod doctor;
+mod exit_codes;
+mod members_watch;

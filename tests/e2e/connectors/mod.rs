@@ -1,0 +1,5 @@
+//! Connectors, which connect the discovered nodes.
+
+mod erlang;
+mod stdio;
+mod tcp_and_exec;

@@ -1,0 +1,7 @@
+//! The life of a daemon: reloads, saved state, hooks and its end.
+
+mod hooks;
+mod reload;
+mod saved_state;
+mod sd_notify;
+mod shutdown;

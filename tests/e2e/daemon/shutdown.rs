@@ -1,0 +1,178 @@
+//! The end of a daemon: whether its node leaves, and what the next daemon continues with.
+
+use std::{fs, net::TcpListener};
+
+use rustix::process::Signal;
+use serde_json::json;
+use test_support::free_port;
+
+use crate::harness::{
+    host::{Host, outcome},
+    lan::Lan,
+};
+
+const A: &str = "a@127.0.0.1";
+const B: &str = "b@127.0.0.1";
+const C: &str = "c@127.0.0.1";
+
+/// An observer, and a sidecar whose check runs at this interval.
+struct Pair {
+    lan: Lan,
+    observer: Host,
+    sidecar: Host,
+    application: Option<TcpListener>,
+    port: u16,
+}
+
+impl Pair {
+    fn start(interval: &str) -> Self {
+        let (lan, port) = (Lan::new(), free_port());
+        let application = Some(TcpListener::bind(("127.0.0.1", port)).unwrap());
+        let check = format!(
+            "[node.check]\ntcp = \"127.0.0.1:{port}\"\ninterval = \"{interval}\"\ntimeout = \"30s\"\n"
+        );
+        let (observer, sidecar) =
+            (lan.start(A, ""), lan.start_with(format!("{}\n{check}", lan.config(B, ""))));
+        observer.wait_up(&[A, B]);
+        sidecar.wait_up(&[A, B]);
+        Self { lan, observer, sidecar, application, port }
+    }
+
+    #[track_caller]
+    fn wait_left(&self) {
+        assert!(self.sidecar.wait_end().success());
+        self.observer.wait("the leave message", |view| view.state(B).is_none());
+        assert_eq!(self.observer.view().events_of("node_left", B).last().unwrap()["reason_code"], "left");
+    }
+
+    #[track_caller]
+    fn wait_member(&self, state: &str, attributes: &serde_json::Value) {
+        for host in [&self.sidecar, &self.observer] {
+            host.wait(state, |view| {
+                view.state(B) == Some(state) && view.members[B]["attributes"] == *attributes
+            });
+        }
+    }
+}
+
+#[test]
+fn a_node_leaves_if_its_application_ends_together_with_the_daemon() {
+    // Only the last check can find the end.
+    let mut pair = Pair::start("1h");
+    pair.application = None;
+    pair.sidecar.signal(Signal::TERM);
+    pair.wait_left();
+}
+
+#[test]
+fn a_restart_of_the_daemon_of_a_healthy_application_changes_nothing() {
+    let mut pair = Pair::start("1h");
+    pair.sidecar.cli("attributes role=api");
+    pair.wait_member("up", &json!({ "role": "api" }));
+    let before = pair.observer.view().members[B].clone();
+    assert!(pair.sidecar.terminate().success());
+    pair.sidecar.restart_with_state();
+    pair.sidecar.wait_up(&[A, B]);
+    // A leave message would have arrived before this node.
+    let _later = pair.lan.start(C, "");
+    pair.observer.wait_up(&[A, B, C]);
+    assert_eq!((&pair.observer.view().members[B], pair.observer.view().count("node_down")), (&before, 0));
+    pair.wait_member("up", &json!({ "role": "api" }));
+}
+
+#[test]
+fn a_healthy_node_leaves_if_it_drains_or_receives_sigquit_and_returns_as_a_new_start() {
+    for signal in [Signal::TERM, Signal::QUIT] {
+        let mut pair = Pair::start("1h");
+        let first = pair.observer.view().incarnation(B);
+        pair.sidecar.cli("attributes role=api");
+        if signal == Signal::TERM {
+            pair.sidecar.cli("drain");
+        }
+        pair.sidecar.signal(signal);
+        pair.wait_left();
+        pair.sidecar.restart_with_state();
+        pair.wait_member("up", &json!({}));
+        assert!(pair.observer.view().incarnation(B) > first);
+    }
+}
+
+#[test]
+fn draining_outlasts_a_crash_of_the_daemon_and_ends_with_a_new_start_of_the_application() {
+    let mut pair = Pair::start("50ms");
+    pair.sidecar.cli("attributes role=old");
+    pair.sidecar.cli("drain");
+    pair.sidecar.kill();
+    pair.sidecar.restart_with_state();
+    assert_eq!(outcome(&pair.sidecar.cli("wait --members 1 --state leaving")).0, Some(0));
+    pair.sidecar.cli("attributes zone=a");
+    pair.wait_member("leaving", &json!({ "role": "old", "zone": "a" }));
+    assert_eq!(pair.observer.view().events_of("node_up", B).count(), 1, "no traffic has returned");
+
+    pair.application = None;
+    pair.wait_member("down", &json!({ "role": "old", "zone": "a" }));
+    // A stop hook can run after the end, and the next start can set attributes before it listens.
+    pair.sidecar.cli("drain");
+    pair.sidecar.cli("attributes role=new");
+    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.wait_member("up", &json!({ "role": "new" }));
+}
+
+#[test]
+fn draining_ends_if_the_application_restarts_between_two_checks() {
+    let mut pair = Pair::start("2s");
+    pair.sidecar.cli("drain");
+    pair.wait_member("leaving", &json!({}));
+    // The second check begins after the daemon has read the sockets of the first start.
+    let application = pair.application.take().unwrap();
+    application.incoming().take(2).for_each(drop);
+    drop(application);
+    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.sidecar.cli("attributes role=new");
+    pair.wait_member("up", &json!({ "role": "new" }));
+}
+
+#[test]
+fn a_new_start_drains_although_no_check_has_found_it_yet() {
+    let mut pair = Pair::start("1h");
+    for checks in [2, 1] {
+        pair.sidecar.cli("drain");
+        // After the check at the start of the daemon, each request causes one.
+        let application = pair.application.take().unwrap();
+        application.incoming().take(checks).for_each(drop);
+        drop(application);
+        pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    }
+    pair.sidecar.cli("drain");
+    drop(pair.application.as_ref().unwrap().accept());
+    pair.sidecar.cli("attributes role=new");
+    pair.wait_member("leaving", &json!({ "role": "new" }));
+    assert_eq!(pair.observer.view().events_of("node_up", B).count(), 1);
+}
+
+#[test]
+fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
+    let mut pair = Pair::start("50ms");
+    pair.sidecar.cli("attributes role=old");
+    pair.sidecar.cli("drain");
+    pair.application = None;
+    pair.wait_member("down", &json!({ "role": "old" }));
+    pair.sidecar.kill();
+    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.sidecar.restart_with_state();
+    pair.wait_member("up", &json!({}));
+}
+
+#[test]
+fn a_check_with_a_wrong_port_does_not_end_draining() {
+    let pair = Pair::start("50ms");
+    pair.sidecar.cli("attributes role=api");
+    pair.sidecar.cli("drain");
+    let right = fs::read_to_string(pair.sidecar.config_file()).unwrap();
+    let wrong = right.replace(&format!(":{}\"", pair.port), &format!(":{}\"", free_port()));
+    for (config, state) in [(wrong, "down"), (right, "leaving")] {
+        fs::write(pair.sidecar.config_file(), config).unwrap();
+        pair.wait_member(state, &json!({ "role": "api" }));
+    }
+    assert_eq!(pair.observer.view().events_of("node_up", B).count(), 1);
+}

@@ -1,0 +1,5 @@
+//! Files that users install or deploy.
+
+mod install;
+mod manifests;
+mod system_files;

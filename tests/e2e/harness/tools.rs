@@ -1,0 +1,26 @@
+//! Programs of the machine that tests run.
+
+use std::{path::Path, process::Command};
+
+use crate::harness::host::{GOSSIP, built, outcome};
+
+/// Checks that a program is installed. Otherwise, fails with the name of its package.
+pub(crate) fn need(program: &str, package: &str) {
+    let found = Command::new("sh").args(["-c", "command -v \"$0\" >/dev/null", program]).status();
+    assert!(
+        found.is_ok_and(|found| found.success()),
+        "{program} is missing (package {package}); install it with `make setup-tests`"
+    );
+}
+
+/// Runs `make` with the program and the plugins of this test run, in place of a release build.
+pub(crate) fn make(arguments: &[&str]) {
+    let output = Command::new("make")
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
+        .args(["--assume-old=build", concat!("PROGRAM=", env!("CARGO_BIN_EXE_cluster-host"))])
+        .arg(format!("LIBRARIES={}", built(GOSSIP).parent().unwrap().display()))
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{:?}", outcome(&output));
+}

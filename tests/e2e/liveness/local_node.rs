@@ -1,0 +1,176 @@
+//! The check, draining and the attributes of the local node, and filters for members.
+
+use std::{fs, net::TcpListener};
+
+use serde_json::{Value, json};
+use test_support::{free_port, http::Request};
+
+use crate::harness::host::{EPMD, GOSSIP, Host, Launch, Plugins, cluster_host, outcome, private_directory};
+
+const A: &str = "a@127.0.0.1";
+const B: &str = "b@127.0.0.1";
+
+/// Starts two daemons with gossip. `more` follows the keys of `[node]` of the second one.
+fn start(plugins: &Plugins, more: &str) -> [Host; 2] {
+    let port = free_port();
+    [(A, ""), (B, more)].map(|(node, more)| {
+        let config = format!(
+            "[topologies.t]\nstrategy = \"gossip\"\nconfig = {{ port = {port}, multicast_if = \"127.0.0.1\" }}\n\
+             connect = \"none\"\n[node]\nname = \"{node}\"\n{more}\n"
+        );
+        Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() })
+    })
+}
+
+fn status(host: &Host, path: &str) -> u16 {
+    host.client().get(path).unwrap().status().as_u16()
+}
+
+fn names(host: &Host, query: &str) -> Vec<Value> {
+    let members = host.get(&format!("/v1/members?{query}"));
+    members["members"].as_array().unwrap().iter().map(|member| member["name"].clone()).collect()
+}
+
+#[test]
+fn a_node_is_up_only_while_its_check_passes() {
+    let (plugins, directory, port) = (Plugins::with(&[GOSSIP]), private_directory(), free_port());
+    let file = directory.path().join("healthy");
+    for check in [format!("tcp = \"127.0.0.1:{port}\""), format!("exec = [\"test\", \"-e\", {file:?}]")] {
+        let hosts =
+            start(&plugins, &format!("check = {{ {check}, interval = \"50ms\", timeout = \"30s\" }}"));
+        let wait = |state: &str| {
+            for host in &hosts {
+                host.wait(state, |view| {
+                    let has_reason = || {
+                        view.members[B]["reason"].as_str().is_some_and(|it| it.starts_with("its check fails"))
+                    };
+                    view.state(B) == Some(state) && has_reason() == (state != "up")
+                });
+            }
+            assert_eq!(status(&hosts[1], "/ready"), if state == "up" { 200 } else { 503 });
+        };
+        hosts[1].wait_topology("t", "an answer", |topology| topology["answered"] == true);
+        wait("discovered");
+        assert_eq!(hosts[0].view().events_of("node_up", B).count(), 0);
+        let service = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        fs::write(&file, "").unwrap();
+        wait("up");
+        drop(service);
+        fs::remove_file(&file).unwrap();
+        wait("down");
+    }
+}
+
+#[test]
+fn draining_and_attributes_outlast_a_reload_and_a_crash_and_end_with_a_leave() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    let [first, mut second] = start(&plugins, "attributes = { zone = \"a\", role = \"none\" }");
+    second.wait_up(&[A, B]);
+    assert_eq!(outcome(&second.cli("drain")).1, format!("{B} is leaving: it is draining\n"));
+    assert_eq!(outcome(&second.cli("attributes role=api")).1, "role=api\nzone=a\n");
+    assert_eq!(status(&second, "/ready"), 503);
+    let wait = |state: &str, attributes: Value| {
+        first.wait(state, |view| view.state(B) == Some(state) && view.members[B]["attributes"] == attributes);
+    };
+    let config = fs::read_to_string(second.config_file()).unwrap();
+    fs::write(second.config_file(), config.replace("zone = \"a\"", "zone = \"b\"")).unwrap();
+    wait("leaving", json!({ "role": "api", "zone": "b" }));
+
+    assert_eq!(names(&first, "state=up"), [A]);
+    assert_eq!(names(&first, "state=down,leaving&attribute=role=api&topology=t"), [B]);
+    assert_eq!(names(&first, "attribute=role=api&attribute=zone=a"), [] as [Value; 0]);
+    let listed = outcome(&first.cli("members --attribute zone=b")).1;
+    assert!(listed.contains(B) && !listed.contains(A), "{listed}");
+    assert_eq!(
+        outcome(&first.cli("wait --members 1 --state leaving --attribute role=api")).1,
+        "1 member is leaving\n"
+    );
+    assert_eq!(outcome(&first.cli("wait --members 1 --attribute role=api --timeout 100ms")).0, Some(1));
+
+    let incarnation = first.view().incarnation(B);
+    second.kill();
+    second.restart_with_state();
+    first.wait("the next start", |view| view.incarnation(B) > incarnation);
+    wait("leaving", json!({ "role": "api", "zone": "b" }));
+
+    second.terminate();
+    second.restart_with_state();
+    wait("up", json!({ "role": "none", "zone": "b" }));
+}
+
+#[test]
+fn filtered_events_include_the_one_with_which_a_member_leaves_the_filter() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    let [first, second] = start(&plugins, "attributes = { role = \"api\" }");
+    first.wait_up(&[A, B]);
+    let events = |options: &str| {
+        let lines = outcome(&first.cli(&format!("events --json --attribute role=api{options}"))).1;
+        let events = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        events.filter(|event| event["type"] != "topology_changed").collect::<Vec<_>>()
+    };
+    let resync = events("").remove(0);
+    assert_eq!(resync["members"].as_array().unwrap().iter().map(|it| &it["name"]).collect::<Vec<_>>(), [B]);
+    for role in ["db", "cache", "api"] {
+        assert!(second.cli(&format!("attributes role={role}")).status.success());
+        first.wait(role, |view| view.members[B]["attributes"]["role"] == role);
+    }
+    let roles = |since: &str| {
+        let events = events(&format!(" --since {since}"));
+        assert!(events.iter().all(|event| event["node"] == B), "{events:?}");
+        events.iter().map(|event| event["member"]["attributes"]["role"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(roles(resync["cursor"].as_str().unwrap()), ["db", "api"]);
+    assert!(roles("0").ends_with(&[json!("api"), json!("db"), json!("api")]));
+}
+
+#[test]
+fn invalid_requests_are_errors_and_change_nothing() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    let [host, _] = start(&plugins, "");
+    let before = host.wait_for("the local node", || host.members()["members"].get(0).cloned());
+    for (body, expected) in [
+        (
+            json!({ "draining": true, "attributes": { "a": "x".repeat(500), "b": "x".repeat(500) } }),
+            "the limits are 64 and 700",
+        ),
+        (json!({ "attributes": { "a": "1", ".leaving": "" } }), "start with a dot"),
+        (json!({ "attributes": { "a": 1 } }), "expected a string"),
+        (json!({ "drain": true }), "unknown field `drain`"),
+    ] {
+        let response =
+            host.client().send(Request::patch("/v1/node").body(body.to_string()).unwrap()).unwrap();
+        assert!(response.status() == 400 && response.body().contains(expected), "{response:?}");
+    }
+    assert_eq!(host.members()["members"][0], before);
+    for query in [
+        "members?stat=up",
+        "members?state=running",
+        "members?topology=x",
+        "members?attribute=a",
+        "events?state=running",
+        "events?topology=x",
+        "prometheus/targets?topology=x",
+        "topologies?a=b",
+    ] {
+        assert_eq!(status(&host, &format!("/v1/{query}")), 400, "{query}");
+    }
+}
+
+#[test]
+fn check_warns_if_nothing_carries_the_result() {
+    let (plugins, directory) = (Plugins::with(&[EPMD, GOSSIP]), private_directory());
+    let file = directory.path().join("cluster.toml");
+    let list = "strategy = \"epmd\"\nconfig = { hosts = [\"a@h\"] }";
+    for (topology, warns) in [
+        (list, true),
+        (&format!("{list}\n[failure_detector]\nsecret = \"s\""), false),
+        ("strategy = \"gossip\"", false),
+    ] {
+        let node = "[node]\nname = \"web-1\"\ncheck = { http = \"http://127.0.0.1:8080/health\" }";
+        fs::write(&file, format!("{node}\n[topologies.t]\nconnect = \"none\"\n{topology}\n")).unwrap();
+        let arguments =
+            ["check", "--config", file.to_str().unwrap(), "--plugins", plugins.path().to_str().unwrap()];
+        let (code, _, errors) = outcome(&cluster_host(&arguments));
+        assert_eq!((code, errors.contains("do not receive the result")), (Some(0), warns), "{errors}");
+    }
+}

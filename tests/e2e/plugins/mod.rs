@@ -1,0 +1,10 @@
+//! The plugin system: loading, verification, isolation, and tools for authors.
+
+mod authoring;
+mod c_strategy;
+mod conformance;
+mod directory;
+mod faulty_strategies;
+mod frozen_abi;
+mod isolation;
+mod verification;

@@ -1,0 +1,202 @@
+//! Faults in a cluster of three machines with `authenticated_gossip`. A fault of one machine affects the
+//! third one.
+
+use std::path::Path;
+
+use rustix::process::Signal;
+use test_support::{now, write_file};
+
+use super::{DEGRADED, Effect, check_losses, kill, sustain, wait_health_event, within};
+use crate::harness::{
+    host::{Host, Launch},
+    lab::{Lab, run, tool},
+};
+
+/// Default of `heartbeat_interval`.
+const INTERVAL_S: u64 = 5;
+/// Default of `heartbeat_timeout`.
+const TIMEOUT_S: u64 = 30;
+const DOWN: &str = "`node_down` at the other nodes";
+
+#[test]
+#[ignore = "make faults"]
+fn packet_loss_changes_no_member() {
+    run(3, |lab| {
+        let hosts = start(lab, &[]);
+        lab.all().for_each(|machine| lab.filter(machine, "numgen random mod 100 < 30 counter drop"));
+        sustain(now(), 2 * TIMEOUT_S);
+        for machine in lab.all() {
+            assert!(lab.dropped(machine) > 0);
+            lab.filter(machine, "");
+        }
+        let recovered_after = within(0, || wait_recovery(lab, &hosts));
+        check_downs(&hosts, [0, 0, 0]);
+        Effect {
+            fault: "Packet loss",
+            injected: "Each of three machines drops 30 % of the received packets for 60 s.",
+            shown: None,
+            lost: "nothing",
+            recovered_after,
+        }
+        .save("packet-loss");
+    });
+}
+
+#[test]
+#[ignore = "make faults"]
+fn a_partition_removes_no_member() {
+    run(3, |lab| {
+        let hosts = start(lab, &[]);
+        lab.partition();
+        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        hosts[2].wait("the other side to be down", |view| view.up().len() == 1);
+        lab.heal();
+        let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
+        check_downs(&hosts, [1, 1, 2]);
+        Effect {
+            fault: "Partition",
+            injected: "One of three machines is disconnected until both sides report the partition.",
+            shown: Some((DOWN, shown_after)),
+            lost: "no member; the sides were `down` for each other",
+            recovered_after,
+        }
+        .save("partition");
+    });
+}
+
+#[test]
+#[ignore = "make faults"]
+fn a_frozen_daemon_reports_no_living_member_as_down() {
+    run(3, |lab| {
+        let hosts = start(lab, &[]);
+        let began = now();
+        hosts[2].signal(Signal::STOP);
+        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        sustain(began, 60);
+        hosts[2].signal(Signal::CONT);
+        let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
+        check_downs(&hosts, [1, 1, 0]);
+        Effect {
+            fault: "Frozen daemon",
+            injected: "One of three daemons is stopped with SIGSTOP for 60 s.",
+            shown: Some((DOWN, shown_after)),
+            lost: "no member; only the frozen node was `down`",
+            recovered_after,
+        }
+        .save("frozen-daemon");
+    });
+}
+
+#[test]
+#[ignore = "make faults"]
+fn a_killed_daemon_returns_with_its_members_and_events() {
+    run(3, |lab| {
+        let mut hosts = start(lab, &[]);
+        let before = kill(&hosts[2]);
+        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        let recovered_after = within(1, || {
+            hosts[2].restart_with_state();
+            wait_recovery(lab, &hosts);
+        });
+        let after = hosts[2].view();
+        assert!(after.events.starts_with(&before.events), "before:\n{before}after:\n{after}");
+        check_downs(&hosts, [1, 1, 0]);
+        Effect {
+            fault: "Killed daemon",
+            injected: "One of three daemons is killed with `kill -9`, and is started again when it is `down`.",
+            shown: Some((DOWN, shown_after)),
+            lost: "no member and no event; only the killed node was `down`",
+            recovered_after,
+        }
+        .save("killed-daemon");
+    });
+}
+
+#[test]
+#[ignore = "make faults"]
+fn a_node_returns_after_its_clock_was_ahead() {
+    run(3, |lab| check_clock_jump(lab, "+1h", "forward"));
+}
+
+#[test]
+#[ignore = "make faults"]
+fn a_node_returns_after_its_clock_was_behind() {
+    run(3, |lab| check_clock_jump(lab, "-1h", "back"));
+}
+
+/// Shifts the wall clock of one daemon with libfaketime, and corrects the clock again.
+fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
+    // In a killed process, libfaketime cannot remove its files.
+    tool("mount", &["-t", "tmpfs", "tmpfs", "/dev/shm"], "");
+    let clock = Path::new("/run/clock");
+    write_file(clock, "+0");
+    let faketime = [
+        "env",
+        "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1",
+        &format!("FAKETIME_TIMESTAMP_FILE={}", clock.display()),
+        "FAKETIME_NO_CACHE=1",
+        "FAKETIME_DONT_FAKE_MONOTONIC=1",
+    ];
+    let hosts = start(lab, &faketime);
+    assert!(!hosts[2].log().contains("LD_PRELOAD"), "libfaketime is missing; `make faults` installs it");
+    write_file(clock, offset);
+    let shown_after = within(INTERVAL_S, || {
+        hosts.iter().for_each(|host| wait_health_event(host, "degraded", "clock"));
+    });
+    wait_down(lab, &hosts);
+    hosts[2].wait("the other nodes to be down", |view| view.up().len() == 1);
+    assert_eq!(hosts[2].log().matches("its clock differs").count(), 1, "a problem is logged once");
+    write_file(clock, "+0");
+    let up_after = within(10, || hosts.iter().for_each(|host| host.wait_up(&lab.nodes(lab.all()))));
+    let recovered_after = up_after + within(TIMEOUT_S, || wait_recovery(lab, &hosts));
+    check_downs(&hosts, [1, 1, 2]);
+    Effect {
+        fault: &format!("Clock jumps {direction}"),
+        injected: &format!(
+            "With `authenticated_gossip`, one of three clocks jumps {direction} by an hour, and is corrected when its \
+             node is `down`."
+        ),
+        shown: Some((DEGRADED, shown_after)),
+        lost: &format!("no member; the node was `down` until {:.1} s after the correction", up_after.as_secs_f64()),
+        recovered_after,
+    }
+    .save(&format!("clock-{direction}"));
+}
+
+/// Starts the cluster. `wrapper` is a command in front of the third daemon.
+fn start(lab: &Lab, wrapper: &[&str]) -> [Host; 3] {
+    let hosts = [1, 2, 3].map(|machine| {
+        let config = format!(
+            "[node]\nname = \"{}\"\n[topologies.t]\nstrategy = \"authenticated_gossip\"\nconnect = \"none\"\n\
+             config = {{ secret = \"a long random string\" }}\n",
+            lab.node(machine)
+        );
+        let mut starter = lab.starter(machine);
+        if machine == 3 {
+            starter.extend(wrapper.iter().copied().map(str::to_owned));
+        }
+        Host::start(Launch { config, plugins: lab.plugins().to_owned(), starter, ..Launch::default() })
+    });
+    wait_recovery(lab, &hosts);
+    hosts
+}
+
+fn wait_down(lab: &Lab, hosts: &[Host; 3]) {
+    for host in &hosts[..2] {
+        host.wait("the third node to be down", |view| view.state(&lab.node(3)) == Some("down"));
+    }
+}
+
+fn wait_recovery(lab: &Lab, hosts: &[Host; 3]) {
+    for host in hosts {
+        host.wait_up(&lab.nodes(lab.all()));
+        host.wait_health("t", "running", &[]);
+    }
+}
+
+#[track_caller]
+fn check_downs(hosts: &[Host; 3], expected: [usize; 3]) {
+    for (host, downs) in hosts.iter().zip(expected) {
+        check_losses(host, downs);
+    }
+}
