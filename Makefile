@@ -82,8 +82,8 @@ test-long: setup-test-all ## Run tests that take long, or need servers, a browse
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-real
 test-real: setup-tests ## Run tests with real Kubernetes, etcd, CoreDNS, Consul, Nomad, PostgreSQL 18, proxies, OTP 29 and Gleam. Needs micromamba
-	scripts/setup-tests.sh real
-	scripts/setup-tests.sh workflows
+	scripts/setup/tests.sh real
+	scripts/setup/tests.sh workflows
 	$(CARGO) fetch --locked
 	PATH=$(REAL_SERVERS):$$PATH RUST_TEST_THREADS=4 scripts/isolated.sh scripts/test.sh rust:test-real test-elixir-real workflows
 	scripts/test.sh test-netsplits:namespaces,ip,nft,python3,openssl
@@ -120,12 +120,12 @@ sim-random: ## Simulate 300 clusters with random faults
 
 .PHONY: fuzz
 fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
-	scripts/setup-tests.sh fuzz
+	scripts/setup/tests.sh fuzz
 	scripts/fuzz.py
 
 .PHONY: faults
 faults: setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
-	scripts/setup-tests.sh faults
+	scripts/setup/tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
 	scripts/test.sh rust:faults
 
@@ -135,11 +135,11 @@ reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their result
 
 .PHONY: setup-tests
 setup-tests: ## Unpack the missing tools of `make test` below target/
-	scripts/setup-tests.sh
+	scripts/setup/tests.sh
 
 .PHONY: setup-test-all
 setup-test-all: setup-tests ## Install the Debian packages that `make test-all` needs
-	scripts/setup-tests.sh all
+	scripts/setup/tests.sh all
 
 .PHONY: fmt
 fmt: ## Check the format of the code
@@ -157,7 +157,7 @@ clippy: ## Check the code with Clippy, including the benchmarks
 # Zig compiles the C code of dependencies. Another compiler would invalidate the results in the usual directory.
 .PHONY: clippy-macos
 clippy-macos: ## Check the programs and plugins with Clippy for macOS. Needs micromamba or rustup
-	scripts/setup-cross.sh
+	scripts/setup/cross.sh
 	PATH=$$(realpath "$(TARGET)/cross/bin"):$$PATH cargo-zigbuild clippy --locked --target aarch64-apple-darwin \
 	    --target-dir "$(TARGET)/macos" --package 'cluster-*' --package 'strategy-*' -- --deny warnings
 
@@ -209,14 +209,14 @@ test-elixir-real: debug
 .PHONY: test-netsplits
 test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay
 test-netsplits: debug ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
-	scripts/setup-tests.sh real
+	scripts/setup/tests.sh real
 	PATH=$$(realpath "$(TARGET)/real/beam/bin"):$$PATH python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 # The plugin has its own Cargo workspace, so the other checks do not include it.
 .PHONY: ec2
 ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
 	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
-	MOTO_SERVER=$$(scripts/moto.sh); \
+	MOTO_SERVER=$$(scripts/setup/moto.sh); \
 	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
 	CARGO_TARGET_DIR=$$(realpath "$(TARGET)")/ec2; \
 	cd strategy-ec2; \
@@ -251,12 +251,12 @@ oldest-rust: ## Check the code with the compiler of `rust-version`. Needs rustup
 
 .PHONY: workflows
 workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micromamba
-	scripts/setup-tests.sh workflows
+	scripts/setup/tests.sh workflows
 	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint
 
 .PHONY: release-check
 release-check: ## Check the versions, the address and the changelog. Options: TAG, REPOSITORY
-	scripts/release-check.sh "$(TAG)" "$(REPOSITORY)"
+	release/release-check.sh "$(TAG)" "$(REPOSITORY)"
 
 .PHONY: hex
 hex: ## Build the package for Hex in dist/hex/, which downloads the archives of dist/SHA256SUMS. Needs Hex
@@ -265,7 +265,7 @@ hex: ## Build the package for Hex in dist/hex/, which downloads the archives of 
 
 .PHONY: setup-deny
 setup-deny:
-	scripts/setup-cargo.sh deny
+	scripts/setup/cargo.sh deny
 
 .PHONY: deny
 deny: setup-deny ## Check the licences and sources of dependencies, and forbidden crates
@@ -275,7 +275,7 @@ deny: setup-deny ## Check the licences and sources of dependencies, and forbidde
 .PHONY: semver
 semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev "$$(scripts/frozen-commit.sh)" --release-type minor --only-explicit-features
 semver: ## Check that plugins written for the frozen SDK still compile
-	scripts/setup-cargo.sh semver-checks
+	scripts/setup/cargo.sh semver-checks
 	$(SEMVER_CHECKS) --package cluster-core --features serde
 	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
 
@@ -285,22 +285,22 @@ advisories: setup-deny ## Check dependencies for known vulnerabilities. Download
 
 .PHONY: dist
 dist: setup-dist ## Add the release packages of one platform to dist/. Options: ARCH (x86_64 or aarch64), PROFILE, PLUGINS
-	scripts/dist.sh
+	release/dist.sh
 
 .PHONY: dist-check
 dist-check: setup-dist ## Check that two builds of the release packages are identical
-	scripts/dist-check.sh
+	release/dist-check.sh
 
 .PHONY: test-dist
 test-dist: setup-tests ## Test the packages of both architectures in dist/. Needs root or sudo, and micromamba
-	scripts/setup-tests.sh dist
-	scripts/setup-tests.sh real
+	scripts/setup/tests.sh dist
+	scripts/setup/tests.sh real
 	scripts/test.sh test-dist-files test-dist-elixir test-dist-crates
 
 .PHONY: test-dist-files
 test-dist-files:
 	lintian --fail-on error dist/*.deb
-	scripts/dist-test.sh
+	release/dist-test.sh
 
 .PHONY: test-dist-elixir
 test-dist-elixir:
@@ -311,15 +311,15 @@ test-dist-elixir:
 
 .PHONY: test-dist-crates
 test-dist-crates:
-	scripts/check-crates.py
+	release/check-crates.py
 
 .PHONY: setup-dist
 setup-dist: ## Install the tools of `make dist`. On Linux, it needs Debian or Ubuntu, and root or sudo
-	scripts/setup-cargo.sh auditable cyclonedx
+	scripts/setup/cargo.sh auditable cyclonedx
 ifeq ($(shell uname),Linux)
-	scripts/setup-cargo.sh deb
-	scripts/setup-tests.sh linker
-	scripts/setup-cross.sh
+	scripts/setup/cargo.sh deb
+	scripts/setup/tests.sh linker
+	scripts/setup/cross.sh
 endif
 
 BENCH_DETECTOR = python3 -B benches/failure_detection --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
@@ -339,12 +339,12 @@ bench-detector: plugins setup-bench ## Measure the failure detector next to Serf
 
 .PHONY: bench-proxies
 bench-proxies: plugins setup-bench ## Measure crashes and dead machines behind HAProxy, next to Consul. Needs micromamba
-	scripts/setup-tests.sh real
+	scripts/setup/tests.sh real
 	source scripts/tools.sh; PATH=$(REAL_SERVERS):$$PATH python3 -B benches/failure_detection/proxies.py --program "$(PROGRAM)"
 
 .PHONY: setup-bench
 setup-bench:
-	scripts/setup-tests.sh bench
+	scripts/setup/tests.sh bench
 
 .PHONY: clean
 clean: ## Remove all build results

@@ -1,4 +1,4 @@
-# Tools and permissions that tests need. scripts/test.sh and scripts/setup-tests.sh include this file.
+# Tools and permissions that tests need. scripts/test.sh and scripts/setup/tests.sh include this file.
 
 # Debian packages that are unpacked here are available to the tests, but are not installed.
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")

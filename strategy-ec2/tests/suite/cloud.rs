@@ -37,7 +37,7 @@ impl Cloud {
             .env("PYTHONUNBUFFERED", "1")
             .stderr(Stdio::piped())
             .spawn()
-            .expect("cannot start the server of moto: scripts/moto.sh installs it");
+            .expect("cannot start the server of moto: scripts/setup/moto.sh installs it");
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
         let port = lines.find_map(|line| line.split_once("http://127.0.0.1:")?.1.trim().parse().ok());
         let port = port.expect("the output of moto has no port");

@@ -19,13 +19,13 @@ use crate::harness::{
     lan::Lan,
 };
 
-fn contrib(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../contrib").join(path)
+fn deploy(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
 }
 
 fn promtool(arguments: &[&str], input: &str) -> Output {
     let mut command = Command::new("promtool");
-    command.args(arguments).current_dir(contrib("prometheus"));
+    command.args(arguments).current_dir(deploy("prometheus"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command
         .spawn()
@@ -65,7 +65,7 @@ fn alert_rules_are_valid_and_pass_their_tests() {
 #[test]
 #[ignore = "make test-all"]
 fn prometheus_accepts_all_expressions_of_the_dashboard() {
-    let text = fs::read_to_string(contrib("grafana/cluster-host.json")).unwrap();
+    let text = fs::read_to_string(deploy("grafana/cluster-host.json")).unwrap();
     let mut found = Vec::new();
     expressions(&serde_json::from_str(&text).unwrap(), &mut found);
     assert!(found.len() > 20, "{found:?}");
@@ -108,7 +108,7 @@ impl Prometheus {
     /// without their delays.
     fn start(scrapes: &str) -> Self {
         let scratch = private_directory();
-        let rules = fs::read_to_string(contrib("prometheus/cluster-host.rules.yml")).unwrap();
+        let rules = fs::read_to_string(deploy("prometheus/cluster-host.rules.yml")).unwrap();
         let without_delay = |line: &str| match line.trim().strip_prefix("for: ") {
             Some(_) => "        for: 0s\n".to_owned(),
             None => format!("{line}\n"),

@@ -1,4 +1,4 @@
-//! The manifests in `contrib/kubernetes` are valid, and consistent with each other and with `cluster-host`.
+//! The manifests in `deploy/kubernetes` are valid, and consistent with each other and with `cluster-host`.
 
 use std::{
     collections::BTreeMap,
@@ -31,17 +31,17 @@ struct Manifests(BTreeMap<String, Value>);
 
 impl Manifests {
     fn read() -> Self {
-        let kustomization = one(&read("contrib/kubernetes/kustomization.yaml"));
+        let kustomization = one(&read("deploy/kubernetes/kustomization.yaml"));
         assert_eq!(kustomization["namespace"], NAMESPACE);
         let mut all = BTreeMap::new();
         let resources = kustomization["resources"].as_array().unwrap();
         for file in resources {
-            for document in documents(&read(&format!("contrib/kubernetes/{}", file.as_str().unwrap()))) {
+            for document in documents(&read(&format!("deploy/kubernetes/{}", file.as_str().unwrap()))) {
                 let kind = document["kind"].as_str().unwrap().to_owned();
                 assert!(all.insert(kind.clone(), document).is_none(), "two manifests have the kind {kind}");
             }
         }
-        let files = fs::read_dir(root().join("contrib/kubernetes")).unwrap().count();
+        let files = fs::read_dir(root().join("deploy/kubernetes")).unwrap().count();
         assert_eq!(files, resources.len() + 1, "a file is missing in kustomization.yaml");
         Self(all)
     }

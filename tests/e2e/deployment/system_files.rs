@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 use crate::harness::host::{outcome, private_directory};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-host");
-const UNIT: &str = "contrib/systemd/cluster-host.service";
+const UNIT: &str = "deploy/systemd/cluster-host.service";
 
 /// Runs a program of a Debian package. Fails if the program fails or prints errors, and returns its output.
 #[track_caller]

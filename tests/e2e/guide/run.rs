@@ -36,7 +36,7 @@ const VERIFY: &str = "verify() {
     mkdir -p unit/cluster-host.service.d
     ln -s \"$(command -v cluster-host)\" unit/program
     sed \"s|/usr/bin/cluster-host|$PWD/unit/program|\" \
-        \"$GUIDE_SOURCE/contrib/systemd/cluster-host.service\" > unit/cluster-host.service
+        \"$GUIDE_SOURCE/deploy/systemd/cluster-host.service\" > unit/cluster-host.service
     cp \"$1\" unit/cluster-host.service.d/override.conf
     systemd-analyze verify --man=no --recursive-errors=yes ./unit/cluster-host.service
     rm -r unit

@@ -1,4 +1,4 @@
-//! A rollout of `contrib/kubernetes` with the API server and the controllers of Kubernetes 1.34.3.
+//! A rollout of `deploy/kubernetes` with the API server and the controllers of Kubernetes 1.34.3.
 //!
 //! The test does the work of the scheduler and the kubelet. Each pod is a machine of a [lab](crate::harness::lab), with the
 //! sidecar and an Erlang node.
@@ -139,7 +139,7 @@ impl<'a> Cluster<'a> {
         self.request("POST", "api/v1/namespaces", &json!({ "metadata": { "name": "store" } }));
         let read = |file: &str| {
             let text =
-                fs::read_to_string(format!("{}/../contrib/kubernetes/{file}", env!("CARGO_MANIFEST_DIR")));
+                fs::read_to_string(format!("{}/../deploy/kubernetes/{file}", env!("CARGO_MANIFEST_DIR")));
             let commented = "# - { name: ERL_AFLAGS";
             let line = if self.address(1).is_ipv6() { commented.trim_start_matches("# ") } else { commented };
             serde_saphyr::from_multiple::<Value>(&text.unwrap().replace(commented, line)).unwrap()

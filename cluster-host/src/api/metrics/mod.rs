@@ -2,7 +2,7 @@
 //!
 //! Only events that are not visible in the current state have counters ([`Counters`](crate::Counters));
 //! everything else is read when Prometheus scrapes. No metric contains the name or the address of a node.
-//! `docs/operations/monitoring.md` lists all metrics, and `contrib` has alert rules and a dashboard.
+//! `docs/operations/monitoring.md` lists all metrics, and `deploy` has alert rules and a dashboard.
 //!
 //! **Invariant:** the number of label values is limited: constants, names of topologies ([`TOPOLOGIES_MAX`]),
 //! and names of plugin counters with lower-case letters, digits and `_` ([`COUNTER_NAME_BYTES_MAX`]).

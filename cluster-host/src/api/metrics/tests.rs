@@ -126,7 +126,7 @@ fn repository(path: &str) -> String {
 #[test]
 fn alerts_dashboard_and_documentation_use_existing_metrics() {
     let names = names();
-    for file in ["contrib/prometheus/cluster-host.rules.yml", "contrib/grafana/cluster-host.json"] {
+    for file in ["deploy/prometheus/cluster-host.rules.yml", "deploy/grafana/cluster-host.json"] {
         let used = named_in(&repository(file));
         assert!(used.len() > 10, "{file} uses {used:?}");
         assert!(used.is_subset(&names), "{file} has {:?}", used.difference(&names));

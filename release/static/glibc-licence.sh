@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prints the notice and the licences of the glibc in the static program. It needs Debian or Ubuntu.
 #
-#     contrib/static/glibc-licence.sh COMPILER REPOSITORY VERSION
+#     release/static/glibc-licence.sh COMPILER REPOSITORY VERSION
 set -euo pipefail
 
 package=$(dpkg-query --search "$(realpath "$("$1" -print-file-name=libc.a)")" | sed 's/: .*//')

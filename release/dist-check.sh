@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Checks that builds are reproducible: runs scripts/dist.sh for the last commit in two directories, and fails
+# Checks that builds are reproducible: runs release/dist.sh for the last commit in two directories, and fails
 # if a byte differs. The result of the first build stays in dist/. The script uses the same variables as
-# scripts/dist.sh.
+# release/dist.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -20,7 +20,7 @@ for folder in one "another place/two"; do
     git -C "$scratch/$folder" checkout --quiet --detach "$commit"
     mkdir "$scratch/$folder/target"
     ln -s "$cross" "$scratch/$folder/target/cross"
-    "$scratch/$folder/scripts/dist.sh"
+    "$scratch/$folder/release/dist.sh"
     mkdir -p dist
     if [[ $folder == one ]]; then
         cp -r "$scratch/$folder/dist/." dist/

@@ -1,4 +1,4 @@
-# Apply these manifests with: kubectl apply -k contrib/kubernetes
+# Apply these manifests with: kubectl apply -k deploy/kubernetes
 # Replace "shop" with the name of your application. Set the namespace here, and in the RoleBinding in rbac.yaml.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

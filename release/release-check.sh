@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks that this commit can be released with a tag, from the repository at an address:
 #
-#     scripts/release-check.sh TAG REPOSITORY
+#     release/release-check.sh TAG REPOSITORY
 #
 # scripts/elixir-package.sh checks the versions of the package for Elixir in each test run.
 set -euo pipefail

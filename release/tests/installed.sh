@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the Debian package: installs, uses, upgrades and removes it.
-# scripts/dist-test.sh runs this in a container with systemd.
+# release/dist-test.sh runs this in a container with systemd.
 set -euo pipefail
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive PAGER=cat SYSTEMD_COLORS=0
 deb=$1

@@ -6,7 +6,7 @@
 # Rust comes from conda-forge if micromamba is installed, and otherwise from rustup. The other tools come from
 # PyPI.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 rust=1.94.0
 targets=(x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin)

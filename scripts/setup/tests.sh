@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Provides the packages that a set of tests needs:
 #
-#     scripts/setup-tests.sh                     for `make test`: unpacks missing tools below target/, without root
-#     scripts/setup-tests.sh real                for `make test-real`: installs servers of conda-forge below target/
-#     scripts/setup-tests.sh SET                 for the other sets, and for `linker`: installs missing packages, with root or sudo
+#     scripts/setup/tests.sh                     for `make test`: unpacks missing tools below target/, without root
+#     scripts/setup/tests.sh real                for `make test-real`: installs servers of conda-forge below target/
+#     scripts/setup/tests.sh SET                 for the other sets, and for `linker`: installs missing packages, with root or sudo
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 source scripts/tools.sh
 
 # PACKAGE...: unpacks packages and their missing dependencies. apt uses its own lists, so the system does not

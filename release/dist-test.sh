@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests the files in dist/ as root, in namespaces without a network. tests/packaging/ contains the tests.
+# Tests the files in dist/ as root, in namespaces without a network. release/tests/ contains the tests.
 #
-#     scripts/dist-test.sh [PATTERN]   with a pattern, runs only the tests in Python whose name contains it
+#     release/dist-test.sh [PATTERN]   with a pattern, runs only the tests in Python whose name contains it
 set -euo pipefail
 cd "$(dirname "$0")/.."
 real=$(realpath -m "${CARGO_TARGET_DIR:-target}/real")
@@ -12,7 +12,7 @@ if ((EUID != 0)); then
 fi
 if [[ ${1-} != --mounted ]]; then
     unshare --net --mount --pid --fork --kill-child --mount-proc -- bash -ec 'mount -t tmpfs tmpfs /run; ip link set lo up; "$@"; exit' \
-        isolated python3 -B -m unittest discover --verbose --start-directory tests/packaging -k "${1:-*}"
+        isolated python3 -B -m unittest discover --verbose --start-directory release/tests -k "${1:-*}"
     (($# == 0)) || exit 0
     scratch=$(mktemp -d)
     trap 'rmdir "$scratch"' EXIT
@@ -30,7 +30,7 @@ mount -t overlay overlay -o "lowerdir=/,upperdir=$scratch/upper,workdir=$scratch
 root=$scratch/root
 mkdir -p "$root/opt/packaging"
 cp dist/cluster-host_*_"$(dpkg --print-architecture)".deb "$root/opt/packaging/cluster-host.deb"
-cp tests/packaging/installed.sh "$root/opt/packaging/"
+cp release/tests/installed.sh "$root/opt/packaging/"
 echo uninitialized >"$root/etc/machine-id"
 # Packages may start services in the container, even if a policy forbids this on the machine.
 rm -f "$root/usr/sbin/policy-rc.d"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs commands of Cargo, for example: scripts/setup-cargo.sh deny deb. A command that is already
+# Installs commands of Cargo, for example: scripts/setup/cargo.sh deny deb. A command that is already
 # installed is not changed, whatever its version is.
 set -euo pipefail
 

@@ -2,7 +2,7 @@
 # Prints the path of the server of moto, which simulates the services of Amazon. Installs it with pip if it is
 # missing. All clones of this repository share the installation.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 requirements=strategy-ec2/tests/moto.txt
 versions=$(sha256sum "$requirements")
