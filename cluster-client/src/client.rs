@@ -8,9 +8,10 @@ use crate::{
     error::{Error, ErrorKind},
     events::Events,
     filter::MemberFilter,
-    http::{HttpClient, Response, encode},
+    http::{HttpClient, Response},
     json::{Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
     update::Message,
+    url::encode,
 };
 
 /// Client of one daemon. Cloning is cheap, and each request uses a new connection.

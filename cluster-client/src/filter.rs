@@ -2,7 +2,7 @@
 
 use cluster_core::{Member, MemberState, TopologyName};
 
-use crate::http::encode;
+use crate::url::encode;
 
 /// Conditions for members. A member must meet all of them, and the default selects each member.
 ///

@@ -7,7 +7,6 @@ use std::{
 
 use futures_util::StreamExt as _;
 use http_body_util::{BodyExt as _, Limited};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{
     Body, Method, StatusCode,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
@@ -25,6 +24,7 @@ use crate::{
     error::{Error, ErrorKind},
     json::Problem,
     update::Message,
+    url::encode,
 };
 
 /// Time for the connection, and for the beginning of the response to a GET request.
@@ -37,9 +37,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
 /// Beginning of the types of problems.
 const PROBLEM_PREFIX: &str = "urn:problem-type:cluster-host:";
-/// Characters that are encoded in the path and the query of a URL.
-const ENCODED: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@').remove(b':');
 
 /// Address and credentials of one daemon. Each request uses a new connection.
 #[derive(Debug, Clone)]
@@ -279,11 +276,6 @@ fn chain<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (d
 
 fn owner(path: &Path) -> Option<u32> {
     std::fs::metadata(path).ok().map(|metadata| metadata.uid())
-}
-
-/// Encodes a string for the path or the query of a URL.
-pub fn encode(text: &str) -> impl fmt::Display {
-    utf8_percent_encode(text, ENCODED)
 }
 
 #[cfg(test)]

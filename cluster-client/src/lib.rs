@@ -9,6 +9,7 @@ mod http;
 mod json;
 mod platform;
 mod update;
+mod url;
 
 pub use self::{
     address::{Address, AddressError, SERVICE_DIRECTORY, default_socket},
@@ -16,11 +17,12 @@ pub use self::{
     error::{Error, ErrorKind},
     events::Events,
     filter::{FilterError, MemberFilter},
-    http::{Response, encode},
+    http::Response,
     json::{
         DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members, NodeUpdate,
         Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync,
         ResyncKind, Target, Topologies, Topology, UpdatedNode,
     },
     update::{Message, Update},
+    url::encode,
 };

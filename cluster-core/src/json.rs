@@ -12,11 +12,12 @@ use serde::{
 };
 
 #[cfg(feature = "membership")]
-use crate::event::{Cursor, Epoch};
+use crate::cursor::{Cursor, Epoch};
 use crate::{
     attributes::Attributes,
     name::{NodeName, TopologyName},
     node::Node,
+    node_fields::NodeFields,
     reason::{Reason, ReasonCode},
 };
 
@@ -72,31 +73,6 @@ pub(crate) struct ReasonFields {
 struct Parse<T> {
     expected: &'static str,
     parse: fn(&str) -> Result<T, String>,
-}
-
-/// A node in JSON.
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schemars", schemars(rename = "Node"))]
-pub(crate) struct NodeFields {
-    /// Name of the node.
-    name: NodeName,
-    /// Number that grows with each restart of the node.
-    incarnation: Option<u64>,
-    /// Addresses in the order of preference.
-    addresses: Vec<String>,
-    /// Attributes that the strategy reports.
-    attributes: BTreeMap<String, String>,
-    /// Whether the node announced that it leaves.
-    leaving: bool,
-    /// Whether the node is ready, according to the strategy.
-    ready: bool,
-    /// Why the node fails its own check, if it does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    failure: Option<String>,
-    /// Whether this is the entry of a node that has left a registry.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    left: bool,
 }
 
 impl Rfc3339 {

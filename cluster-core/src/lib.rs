@@ -19,6 +19,8 @@ mod backoff;
 #[cfg(feature = "membership")]
 mod connections;
 #[cfg(feature = "membership")]
+mod cursor;
+#[cfg(feature = "membership")]
 mod discovery;
 #[cfg(feature = "membership")]
 mod event;
@@ -35,6 +37,8 @@ mod member;
 pub mod membership;
 mod name;
 mod node;
+#[cfg(feature = "serde")]
+mod node_fields;
 #[cfg(feature = "membership")]
 mod observation;
 #[cfg(feature = "membership")]
@@ -64,7 +68,8 @@ pub use self::{
 };
 #[cfg(feature = "membership")]
 pub use self::{
-    event::{Cursor, CursorError, Epoch, Event, EventKind},
+    cursor::{Cursor, CursorError, Epoch},
+    event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},

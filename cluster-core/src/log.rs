@@ -55,7 +55,8 @@ pub use self::{
 };
 use self::{segment::Segments, wakers::WakerSet};
 use crate::{
-    event::{Cursor, Epoch, Event},
+    cursor::{Cursor, Epoch},
+    event::Event,
     snapshot::Snapshot,
 };
 

@@ -3,6 +3,8 @@
 use std::{borrow::Cow, collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use crate::name::{NameError, NodeName};
+#[cfg(feature = "serde")]
+use crate::node_fields::NodeFields;
 
 /// Maximum size of one encoded node, in bytes. Each event contains the node, so this limits the event log.
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
@@ -48,7 +50,7 @@ const SOURCE: &str = ".source";
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "crate::json::NodeFields", into = "crate::json::NodeFields"))]
+#[cfg_attr(feature = "serde", serde(from = "NodeFields", into = "NodeFields"))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Node {
     name: NodeName,

@@ -9,7 +9,7 @@ use std::{
 use cluster_core::{Liveness, NodeName, Observation};
 use cluster_datagram::Endpoint;
 
-use self::watching::{Sweep, Watchers};
+use self::watcher::{Sweep, Watchers};
 use crate::{
     budget::Unprobed,
     digest::Digest,
@@ -23,6 +23,7 @@ use crate::{
 
 mod connections;
 mod sending;
+mod watcher;
 mod watching;
 
 /// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.

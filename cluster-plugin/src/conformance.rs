@@ -13,7 +13,7 @@ use cluster_sdk::{
 };
 use serde_json::{Value, json};
 
-use self::trial::Trial;
+use self::trial::{Failure, Trial};
 use crate::{
     error::LoadError,
     inspect::{self, ExportId, InspectedPlugin, RejectReason, RejectedPlugin},
@@ -31,9 +31,6 @@ pub enum Progress {
     /// That check has ended.
     Ended(Check),
 }
-
-/// Failure of a check: what happened, and how to fix it.
-type Failure = (String, &'static str);
 
 /// Runs the checks, and passes on their progress.
 struct Runner<'a>(&'a mut dyn FnMut(Progress));

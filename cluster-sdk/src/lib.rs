@@ -67,6 +67,7 @@
 )]
 
 pub mod abi;
+mod builders;
 mod clock;
 pub mod config;
 mod connector;

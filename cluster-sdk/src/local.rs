@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_core::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
-use crate::macros::builders;
+use crate::builders::builders;
 
 /// The local node: the node that the daemon runs next to.
 ///

@@ -3,6 +3,7 @@
 //! One task handles all events. Only names are resolved in other tasks. During a flood, the task receives one
 //! batch of datagrams at a time. Between batches, it handles deadlines and the request to stop.
 
+mod clock;
 pub(crate) mod diagnosis;
 mod resolver;
 mod secrets;
@@ -10,11 +11,12 @@ mod session;
 mod socket;
 mod transport;
 
-use std::{pin::pin, time::SystemTime};
+use std::pin::pin;
 
-use cluster_sdk::{Context, Now, Result, StopReason, View};
+use cluster_sdk::{Context, Result, StopReason, View};
 use tokio::{task::yield_now, time::sleep_until};
 
+pub(crate) use self::clock::now;
 use self::{resolver::Resolver, session::Session};
 use crate::config::{Config, StrategyKind};
 
@@ -50,10 +52,4 @@ pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Re
             }
         }
     }
-}
-
-/// Reads the clocks.
-#[expect(clippy::disallowed_methods, reason = "this is where a topology reads the clock")]
-pub(crate) fn now() -> Now {
-    Now { instant: tokio::time::Instant::now().into_std(), wall: SystemTime::now() }
 }

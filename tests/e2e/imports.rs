@@ -1,4 +1,7 @@
 //! Tests of the module structure: a module imports only from layers below it, and no files import each other.
+//!
+//! An import is a path that begins with `crate`, `super` or `self`, with or without `use`. So a module may call
+//! its submodules by their names, as `cli` calls its commands, while they use its items.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,12 +43,23 @@ fn modules_import_only_from_layers_below() {
 
 #[test]
 fn files_do_not_import_each_other() {
-    for package in ["cluster-core", "cluster-host"] {
-        assert_no_cycle(imports(package));
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
+        let entry = entry.unwrap();
+        if entry.path().join("src/lib.rs").exists() {
+            assert_no_cycle(entry.file_name().to_str().unwrap());
+        }
     }
 }
 
-fn assert_no_cycle(mut remaining: BTreeMap<ModulePath, BTreeSet<ModulePath>>) {
+#[test]
+fn a_path_without_use_is_an_import() {
+    let code = "fn load() { super::run::config_error(\"do not use this file\"); }";
+    let (_, imported) = read_imports(code, &vec!["cli".to_owned(), "plugins".to_owned()]);
+    assert_eq!(imported, [["cli", "run", "config_error"]]);
+}
+
+fn assert_no_cycle(package: &str) {
+    let mut remaining = imports(package);
     let is_leaf = |imported: &BTreeSet<ModulePath>, remaining: &BTreeMap<ModulePath, _>| {
         !imported.iter().any(|target| remaining.contains_key(target))
     };
@@ -56,7 +70,7 @@ fn assert_no_cycle(mut remaining: BTreeMap<ModulePath, BTreeSet<ModulePath>>) {
     }
     assert!(
         remaining.is_empty(),
-        "these files import each other, or from such files: {:#?}",
+        "these files of {package} import each other, or from such files: {:#?}",
         remaining.keys()
     );
 }
@@ -117,7 +131,11 @@ fn read_imports(text: &str, module: &ModulePath) -> (Vec<ModulePath>, Vec<Module
     let text = text.split("\nmod tests {").next().unwrap();
     let code: String = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     for statement in code.split(';') {
-        let Some((before, tree)) = statement.rsplit_once("use ") else { continue };
+        let Some((before, tree)) = split_use(statement) else {
+            imported.extend(inline_paths(statement).filter_map(|path| absolute(path, module)));
+            continue;
+        };
+        imported.extend(inline_paths(before).filter_map(|path| absolute(path, module)));
         let items = if before.trim_end().ends_with("pub") || before.trim_end().ends_with(')') {
             &mut reexported
         } else {
@@ -126,6 +144,21 @@ fn read_imports(text: &str, module: &ModulePath) -> (Vec<ModulePath>, Vec<Module
         items.extend(expand(&tree.replace(' ', "")).iter().filter_map(|path| absolute(path, module)));
     }
     (reexported, imported)
+}
+
+/// Splits a statement that ends with a `use` declaration into the code before `use`, and the imported paths.
+fn split_use(statement: &str) -> Option<(&str, &str)> {
+    let is_tree = |tree: &str| tree.chars().all(|it| is_in_path(it) || " ,{}*".contains(it));
+    statement.rsplit_once("use ").filter(|(_, tree)| is_tree(tree))
+}
+
+/// Returns the paths that code names without `use`, such as `super::run::run`.
+fn inline_paths(code: &str) -> impl Iterator<Item = &str> {
+    code.split(|character| !is_in_path(character)).filter(|word| word.contains("::"))
+}
+
+fn is_in_path(character: char) -> bool {
+    character.is_alphanumeric() || "_:".contains(character)
 }
 
 /// Expands `a::{b, c::{d, e}}` to `a::b`, `a::c::d` and `a::c::e`.

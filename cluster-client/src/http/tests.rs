@@ -107,11 +107,3 @@ fn rejects_the_default_socket_of_another_user() {
     assert_eq!(default.check_owner(&path).unwrap_err().kind, ErrorKind::UntrustedSocket);
     assert_eq!(explicit.check_owner(&path), Ok(()));
 }
-
-#[test]
-fn encodes_names_in_urls() {
-    let encoded = |text| encode(text).to_string();
-    assert_eq!(encoded("app@10.0.0.7"), "app@10.0.0.7");
-    assert_eq!(encoded("0192a5c7d1e8f402:17"), "0192a5c7d1e8f402:17");
-    assert_eq!(encoded("a/b?c#d%e ü&f+"), "a%2Fb%3Fc%23d%25e%20%C3%BC%26f%2B");
-}

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{LogState, Shared, Start, segment::Batch, wakers::Slot};
-use crate::event::{Cursor, Epoch};
+use crate::cursor::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
 ///

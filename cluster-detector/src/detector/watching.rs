@@ -4,10 +4,7 @@
 //! sends to all. So it learns of a change together with the members. Its own pings find the rest: a lost message,
 //! and the death of a node that no other member observes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
-};
+use std::time::Instant;
 
 use cluster_datagram::Endpoint;
 
@@ -24,50 +21,6 @@ const SILENT_PINGS_MAX: usize = 8;
 const ANSWER_ROUNDS: u32 = 4;
 /// Number of turns that a subscription lasts, so that lost pings do not end it.
 const LEASE_TURNS: usize = 8;
-const LEASE_MAX: Duration = Duration::from_hours(1);
-/// Maximum number of subscriptions at one member. Further watchers depend on their pings.
-const WATCHERS_MAX: usize = 1_024;
-
-/// Watchers that have subscribed to the local node, each with the end of its subscription.
-#[derive(Debug, Default)]
-pub(super) struct Watchers(BTreeMap<Endpoint, Instant>);
-
-/// Pings of a watcher.
-#[derive(Debug)]
-pub(super) struct Sweep {
-    /// Last living member that was pinged, and the last other one.
-    alive_position: NodeId,
-    silent_position: NodeId,
-    /// Living members that have not answered the last pings, and the time at which their answers are late.
-    pub(super) awaited: BTreeSet<NodeId>,
-    pub(super) late_at: Option<Instant>,
-}
-
-impl Watchers {
-    pub(super) fn subscribe(&mut self, watcher: Endpoint, lease_seconds: u32, now: Instant) {
-        if self.0.len() < WATCHERS_MAX || self.contains(watcher) {
-            self.0.insert(watcher, now + LEASE_MAX.min(Duration::from_secs(lease_seconds.into())));
-        }
-    }
-
-    pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, end| now < *end);
-    }
-
-    pub(super) fn contains(&self, watcher: Endpoint) -> bool {
-        self.0.contains_key(&watcher)
-    }
-
-    pub(super) fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
-        self.0.keys().copied()
-    }
-}
-
-impl Sweep {
-    pub(super) fn new(position: NodeId) -> Self {
-        Self { alive_position: position, silent_position: position, awaited: BTreeSet::new(), late_at: None }
-    }
-}
 
 impl Detector {
     /// Returns the ping of a watcher.

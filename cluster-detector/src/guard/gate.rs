@@ -12,7 +12,7 @@ use std::{
 use cluster_core::{Liveness, NodeName, Reason};
 
 use super::{
-    GuardOutput,
+    output::GuardOutput,
     poll::{ConnectionTest, Poll},
 };
 use crate::{

@@ -14,6 +14,7 @@
 //! [`global`]: https://www.erlang.org/doc/apps/kernel/global.html#prevent_overlapping_partitions
 
 mod gate;
+mod output;
 mod poll;
 mod vote;
 
@@ -22,11 +23,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Reason};
+use cluster_core::{Liveness, NodeName};
 use cluster_datagram::Endpoint;
 
-pub use self::poll::ConnectionTest;
 use self::{gate::Gate, poll::Poll, vote::Vote};
+pub use self::{output::GuardOutput, poll::ConnectionTest};
 use crate::{
     detector::{Detector, HEARTBEAT_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
@@ -37,19 +38,6 @@ use crate::{
 const COPIES: usize = 3;
 /// Maximum number of daemons that wait for the next test. Further ones repeat their request.
 const REQUESTS_MAX: usize = 4_096;
-
-/// Work that a [`Guard`] requests. Its messages are outputs of the [`Detector`].
-#[derive(Debug, PartialEq, Eq)]
-pub enum GuardOutput {
-    /// Ping all connections with this time limit, and pass the result to [`Guard::handle_test`].
-    Test(Duration),
-    /// Close the connections to these nodes. The other voters receive the same order.
-    Close(Vec<NodeName>),
-    /// Log why the connection to an unreachable node stays open.
-    Kept(NodeName, Reason),
-    /// Result of [`Guard::request_dial`]: connect the node now, or let the attempt fail.
-    Dial(NodeName, Result<(), Reason>),
-}
 
 /// Decides when the local node closes and opens connections. It uses the results and the messages of a
 /// [`Detector`] whose description [`is_guarded`](crate::Description::is_guarded).

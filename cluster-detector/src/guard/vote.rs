@@ -15,7 +15,7 @@ use std::{
 use cluster_core::{Liveness, NodeName, Reason};
 
 use super::{
-    GuardOutput,
+    output::GuardOutput,
     poll::{Ballot, ConnectionTest, Poll},
 };
 use crate::{

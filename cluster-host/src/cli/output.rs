@@ -1,4 +1,4 @@
-//! Text output: tables, durations and colours.
+//! Text output: tables, durations, colours, and the errors of a configuration.
 
 use std::{
     fmt::Write as _,
@@ -10,6 +10,8 @@ use cluster_core::{MemberState, MissingNode};
 use comfy_table::{ColumnConstraint, ContentArrangement, Row, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 
+use crate::config::Diagnostic;
+
 /// States in the order of summaries.
 pub(super) const STATES: [MemberState; 4] =
     [MemberState::Up, MemberState::Discovered, MemberState::Down, MemberState::Leaving];
@@ -17,6 +19,12 @@ pub(super) const STATES: [MemberState; 4] =
 /// Returns the standard output.
 pub(super) fn stdout() -> StdoutLock<'static> {
     io::stdout().lock()
+}
+
+/// Returns all errors, one in each line.
+pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
+    let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
+    anyhow::anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
 }
 
 /// Whether the output has colours.

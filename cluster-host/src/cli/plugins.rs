@@ -19,6 +19,7 @@ use cluster_plugin::{
 };
 use cluster_sdk::{ExportKind, abi::PluginEntry};
 
+use super::output::config_error;
 use crate::{
     config::{Config, PluginsConfig},
     platform,
@@ -136,7 +137,7 @@ fn list(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
 /// Reads the section `[plugins]` of a configuration file.
 fn configured(path: &Path) -> Result<PluginsConfig> {
     let loaded = Config::load(path, &|name| std::env::var(name).ok());
-    let loaded = loaded.map_err(|errors| super::run::config_error(&errors))?;
+    let loaded = loaded.map_err(|errors| config_error(&errors))?;
     Ok(loaded.config.plugins)
 }
 

@@ -13,11 +13,12 @@ use tracing::{Level, info, warn};
 use super::{
     Exit, RunArgs,
     logging::{self, LogFormat},
+    output::config_error,
     plugins, print_error,
     stdio::{self, ParentExit, StartMessage},
 };
 use crate::{
-    config::{self, Diagnostic},
+    config,
     host::{Host, HostBuilder, systemd::SystemdNotifier},
     net::Listener,
     platform,
@@ -210,12 +211,6 @@ fn default_state_directory(
     let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));
     let parent = directory("STATE_DIRECTORY").or_else(|| Some(of_user()?.join("cluster-host")))?;
     Some(parent.join(format!("{cluster}-{node}").replace('/', "_")))
-}
-
-/// Returns all errors, one in each line.
-pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
-    let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
-    anyhow::anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
 }
 
 #[cfg(test)]

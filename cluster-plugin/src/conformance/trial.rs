@@ -15,8 +15,6 @@ use cluster_sdk::{
     },
 };
 
-use super::Failure;
-
 /// Time for the first result. It is the default of `cluster-host discover`.
 const START_WITHIN: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,6 +26,9 @@ const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// Attempts to free an instance that has ended, and the time between them.
 const DESTROY_ATTEMPTS: u32 = 200;
 const DESTROY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Failure of a check: what happened, and how to fix it.
+pub(super) type Failure = (String, &'static str);
 
 pub(super) struct Trial {
     instance: RunningInstance,

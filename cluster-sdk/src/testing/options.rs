@@ -82,7 +82,7 @@ impl Default for TestOptions {
 }
 
 impl TestOptions {
-    crate::macros::builders! {
+    crate::builders::builders! {
         with_local(local: LocalNode),
         with_log_level(log_level: LevelFilter),
         with_members_max(members_max: usize),

@@ -150,3 +150,16 @@ pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
 
 cluster_sdk::string_option!(Pointer, "pattern": "^(/.*)?$", "examples": ["/nodes"]);
 cluster_sdk::string_option!(Field, "minLength": 1);
+
+/// Returns the type of a JSON value for error messages.
+pub(super) fn type_name(value: Option<&Value>) -> &'static str {
+    match value {
+        None => "nothing",
+        Some(Value::Null) => "null",
+        Some(Value::Bool(_)) => "a boolean",
+        Some(Value::Number(_)) => "a number",
+        Some(Value::String(_)) => "a string",
+        Some(Value::Array(_)) => "a list",
+        Some(Value::Object(_)) => "an object",
+    }
+}

@@ -5,9 +5,8 @@ use std::borrow::Cow;
 use cluster_sdk::{Node, NodeError, NodeName, Reason, TemplateValues, UnnamedError, serde_json::Value};
 
 use super::{
-    Mapping,
-    field::{Field, Port, find, find_all, text},
-    type_name,
+    field::{Field, Port, find, find_all, text, type_name},
+    mapping::Mapping,
 };
 
 /// Allowed keys of an item if no option maps its fields.

@@ -10,6 +10,7 @@
 mod field;
 mod item;
 mod lines;
+mod mapping;
 mod readiness;
 #[cfg(test)]
 mod tests;
@@ -17,11 +18,12 @@ mod tests;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cluster_sdk::{
-    NameTemplate, Node, Reason, View,
+    Node, Reason, View,
     serde_json::{self, Value},
 };
 
-use self::item::ItemError;
+pub(crate) use self::mapping::Mapping;
+use self::{field::type_name, item::ItemError};
 pub use self::{
     field::{Field, FieldError, Pointer, PointerError, Port},
     readiness::ReadyValues,
@@ -29,17 +31,6 @@ pub use self::{
 
 /// Maximum number of item errors that are reported in full.
 const ITEM_ERRORS_MAX: usize = 3;
-
-/// Mapping of the fields of an item to a node. A missing option has the default of the config.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Mapping {
-    pub(crate) pointer: Option<Pointer>,
-    pub(crate) name: Option<NameTemplate>,
-    pub(crate) addresses: Option<Vec<Field>>,
-    pub(crate) port: Option<Port>,
-    pub(crate) attributes: Option<BTreeMap<String, Field>>,
-    pub(crate) ready: Option<BTreeMap<String, ReadyValues>>,
-}
 
 /// Parsed nodes of one document, or of several pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -244,17 +235,4 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
 fn list_at<'a>(document: &'a Value, pointer: &str) -> Result<&'a Vec<Value>, ParseError> {
     let found = document.pointer(pointer);
     found.and_then(Value::as_array).ok_or_else(|| ParseError::NoList(pointer.to_owned(), type_name(found)))
-}
-
-/// Returns the type of a JSON value for error messages.
-fn type_name(value: Option<&Value>) -> &'static str {
-    match value {
-        None => "nothing",
-        Some(Value::Null) => "null",
-        Some(Value::Bool(_)) => "a boolean",
-        Some(Value::Number(_)) => "a number",
-        Some(Value::String(_)) => "a string",
-        Some(Value::Array(_)) => "a list",
-        Some(Value::Object(_)) => "an object",
-    }
 }

@@ -9,7 +9,7 @@ use std::{
 use cluster_sdk::{Check, LocalNode};
 use tokio::time::{Instant, timeout_at};
 
-use super::{now, secrets::Secrets, socket::OpenSocket};
+use super::{clock::now, secrets::Secrets, socket::OpenSocket};
 use crate::{
     allow::Allow,
     config::{Config, DEFAULT_GROUPS, StrategyKind},

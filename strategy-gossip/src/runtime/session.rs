@@ -10,7 +10,7 @@ use cluster_sdk::{Context, Now, Reason};
 use tokio::time::sleep;
 
 use super::{
-    now,
+    clock::now,
     resolver::Answer,
     secrets::Secrets,
     transport::{Sent, Transport},

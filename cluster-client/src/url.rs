@@ -1,0 +1,27 @@
+//! Percent-encoding for URLs.
+
+use std::fmt;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// Characters that are encoded in the path and the query of a URL.
+const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@').remove(b':');
+
+/// Encodes a string for the path or the query of a URL.
+pub fn encode(text: &str) -> impl fmt::Display {
+    utf8_percent_encode(text, ENCODED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encodes_names_in_urls() {
+        let encoded = |text| encode(text).to_string();
+        assert_eq!(encoded("app@10.0.0.7"), "app@10.0.0.7");
+        assert_eq!(encoded("0192a5c7d1e8f402:17"), "0192a5c7d1e8f402:17");
+        assert_eq!(encoded("a/b?c#d%e ü&f+"), "a%2Fb%3Fc%23d%25e%20%C3%BC%26f%2B");
+    }
+}
