@@ -121,11 +121,25 @@ pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
         ctx.count("failed_rounds", u64::from(found.is_err()));
         report(&ctx, found);
         let delay = match failures {
-            0 => interval.mul_f64(0.9 + 0.2 * fastrand::f64()),
+            0 => poll_delay(interval),
             _ => backoff.wait(failures, fastrand::f64()),
         };
         let _elapsed = timeout(strategy.next_delay(failures, delay), renamed(&ctx, name)).await;
     }
+}
+
+/// Returns the time between two lookups: `interval` with a jitter of 10 %, so that nodes do not poll together.
+///
+/// The SDK applies it to each [`Discover`]. Call it in [`Discover::next_delay`] to retry without a backoff, or in a
+/// [`Strategy`](crate::Strategy) that polls only while it cannot watch its source.
+///
+/// ```
+/// let delay = cluster_sdk::poll_delay(std::time::Duration::from_secs(10));
+/// assert!((9_000..=11_000).contains(&delay.as_millis()));
+/// ```
+#[must_use]
+pub fn poll_delay(interval: Duration) -> Duration {
+    interval.mul_f64(0.9 + 0.2 * fastrand::f64())
 }
 
 /// Reports the view of a lookup, and then its health.

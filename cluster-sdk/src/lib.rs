@@ -121,7 +121,7 @@ pub use config::ConfigError;
 pub use connector::{Connector, ConnectorContext, Operation, Outcome};
 pub use context::{COUNTERS_MAX, Context, StopReason};
 pub use diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext};
-pub use discover::Discover;
+pub use discover::{Discover, poll_delay};
 pub use duration::{ConfigDuration, ConfigDurationError};
 pub use environment::Environment;
 pub use export::ExportDef;

@@ -14,4 +14,4 @@ pub use strategies::{
     Epmd, EpmdConfig, ErlangHosts, ErlangHostsConfig, IgnoredTimeout, LocalEpmd, LocalEpmdConfig,
 };
 
-cluster_sdk::export_plugin!(strategies: [Epmd, ErlangHosts], discover: [LocalEpmd], connectors: [Erlang]);
+cluster_sdk::export_plugin!(strategies: [Epmd], discover: [ErlangHosts, LocalEpmd], connectors: [Erlang]);

@@ -8,14 +8,14 @@ use std::{
 };
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, LocalNode, Node, Result, Strategy, View, anyhow::Context as _,
-    schemars::JsonSchema, serde::Deserialize,
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, Node, Result, View, anyhow::Context as _,
+    poll_delay, schemars::JsonSchema, serde::Deserialize,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::task::spawn_blocking;
 
 use super::{
     hidden_nodes::{HiddenNodes, query_name},
-    hosts_file::{ErlangEnvironment, HostsFileError, HostsFilePaths},
+    hosts_file::{ErlangEnvironment, HostsFilePaths},
     ignored_timeout::IgnoredTimeout,
     local_epmd::interval_error,
     node_lister::{self, NodeLister},
@@ -35,7 +35,11 @@ const REASONS_MAX: usize = 4;
 
 /// Strategy `erlang_hosts`.
 #[derive(Debug)]
-pub struct ErlangHosts;
+pub struct ErlangHosts {
+    interval: Duration,
+    table: HostTable,
+    hidden_nodes: HiddenNodes,
+}
 
 /// Options of the `erlang_hosts` strategy, which finds the nodes that are registered at the epmd of each host
 /// in the file `.hosts.erlang`. Erlang uses this file for `net_adm:world/0`. It contains one host per line,
@@ -97,9 +101,21 @@ impl ErlangHostsConfig {
     }
 }
 
-impl Strategy for ErlangHosts {
+impl Discover for ErlangHosts {
     const NAME: &'static str = "erlang_hosts";
     type Config = ErlangHostsConfig;
+
+    fn new(config: &ErlangHostsConfig) -> Result<Self> {
+        Ok(Self {
+            interval: Self::interval(config),
+            table: HostTable::default(),
+            hidden_nodes: HiddenNodes::default(),
+        })
+    }
+
+    fn interval(config: &ErlangHostsConfig) -> Duration {
+        config.polling_interval.get()
+    }
 
     fn validate(config: &ErlangHostsConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors: Vec<_> = interval_error(config.polling_interval).into_iter().collect();
@@ -110,35 +126,28 @@ impl Strategy for ErlangHosts {
         errors
     }
 
-    async fn run(config: ErlangHostsConfig, ctx: Context) -> Result<()> {
+    async fn discover(&mut self, config: &ErlangHostsConfig, ctx: &Context) -> Result<View> {
+        let hosts = read(config).await?;
         let port = config.epmd_port.map_or_else(default_port, NonZeroU16::get);
-        let mut table = HostTable::default();
-        let hidden_nodes = HiddenNodes::default();
-        loop {
-            match read(&config).await? {
-                Ok(hosts) => {
-                    let lister =
-                        NodeLister { query_name: query_name(&ctx), hidden_nodes: hidden_nodes.clone() };
-                    let responses = query_hosts(hosts, port, &lister).await;
-                    let (view, errors) = table.handle_responses(responses);
-                    // Without any response, no nodes are known, so no list is reported.
-                    let refused = view.and_then(|view| ctx.report(view).err());
-                    match refused.map(|refused| refused.to_string()).or(errors) {
-                        Some(reason) => ctx.degraded(reason),
-                        None => ctx.healthy(),
-                    }
-                }
-                Err(err) => ctx.degraded(err.reason()),
-            }
-            sleep(config.polling_interval.get().mul_f64(0.9 + 0.2 * fastrand::f64())).await;
+        let lister = NodeLister { query_name: query_name(ctx), hidden_nodes: self.hidden_nodes.clone() };
+        let (view, errors) = self.table.handle_responses(query_hosts(hosts, port, &lister).await);
+        if let Some(errors) = errors {
+            ctx.degraded(errors);
         }
+        view.context("no host has answered")
+    }
+
+    /// Keeps the interval after an error, so that a new file or the first epmd is found in the next round.
+    fn next_delay(&self, _: u32, _: Duration) -> Duration {
+        poll_delay(self.interval)
     }
 }
 
 /// Reads the file. It may be on a slow disk.
-async fn read(config: &ErlangHostsConfig) -> Result<Result<Vec<String>, HostsFileError>> {
+async fn read(config: &ErlangHostsConfig) -> Result<Vec<String>> {
     let config = config.clone();
-    spawn_blocking(move || config.paths().read()).await.context("reading the file of hosts")
+    let hosts = spawn_blocking(move || config.paths().read()).await.context("reading the file of hosts")?;
+    Ok(hosts.map_err(|err| err.reason())?)
 }
 
 /// Queries the epmd of each host.

@@ -1,7 +1,11 @@
 //! Polling: lists the objects at an interval, if the config requires it or watching is not possible.
+//!
+//! This is not a [`Discover`](cluster_sdk::Discover): each namespace changes between watching and polling on its
+//! own, and both count the same failures.
 
 use std::time::Duration;
 
+use cluster_sdk::poll_delay;
 use kube::{
     api::{ListParams, VersionMatch},
     runtime::watcher::ListSemantic,
@@ -64,7 +68,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                         return None;
                     }
                     tokio::select! {
-                        () = sleep(self.query.polling_interval.mul_f64(0.9 + 0.2 * fastrand::f64())) => {}
+                        () = sleep(poll_delay(self.query.polling_interval)) => {}
                         () = until(again_at) => return None,
                     }
                 }

@@ -90,7 +90,7 @@ fn reads_the_file_again_in_each_round() {
     let shown = file.display();
     let config =
         json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port, "timeout": "infinity" });
-    let host = TestHost::strategy::<ErlangHosts>(config).unwrap();
+    let host = TestHost::discover::<ErlangHosts>(config).unwrap();
     let degraded = |wanted: &str| {
         host.wait_for_status(|status| status.reason.as_ref().map(Reason::message) == Some(wanted)).unwrap();
     };
@@ -112,6 +112,13 @@ fn reads_the_file_again_in_each_round() {
     degraded(&format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port));
     drop(host.reports());
     host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1"])).unwrap();
+}
+
+#[test]
+fn errors_do_not_change_the_interval() {
+    let strategy = ErlangHosts::new(&ErlangHostsConfig::default()).unwrap();
+    let delay = strategy.next_delay(10, Duration::from_secs(30));
+    assert!((4_500..=5_500).contains(&delay.as_millis()), "{delay:?}");
 }
 
 #[test]
