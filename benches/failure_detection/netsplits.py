@@ -287,7 +287,7 @@ def form(mesh):
 
 
 def run_fault(mesh, name):
-    # The wait moves the fault through the interval of the heartbeats.
+    # The wait moves the fault through the interval of the ring messages.
     sleep(0.5, 1)
     mesh.losses.clear()
     mesh.lines.clear()

@@ -80,7 +80,7 @@ pub struct ConnectionDetails {
     /// Time of the next attempt.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub next_attempt: Option<SystemTime>,
-    /// Whether the next attempt waits for a heartbeat of the node.
+    /// Whether the next attempt waits for a heartbeat of the node, or for a renewal of its entry in a registry.
     pub awaits_heartbeat: bool,
     /// Why the connector did not disconnect a node that no topology reports any more.
     pub retained_reason: Option<Reason>,

@@ -167,7 +167,7 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
-    /// Sets the time for which a registry still reports the node after its last heartbeat. After a lost
+    /// Sets the time for which a registry still reports the node after its last renewal. After a lost
     /// connection, only a report that follows this time allows an attempt to connect. The SDK sets it.
     #[must_use]
     pub fn with_lease(self, lease: Duration) -> Self {

@@ -35,7 +35,7 @@ pub enum ReasonCode {
     Frozen,
     /// The daemon has not answered the failure detector since the local daemon started.
     Unanswered,
-    /// No heartbeats arrive from the node.
+    /// No heartbeats arrive from the node, or its entry in a registry is not renewed.
     Silent,
     /// The node fails its check.
     CheckFailed,

@@ -23,8 +23,8 @@ pub struct TopologyStatus {
     /// Whether the strategy announces the local node, or lists it. A change of this value causes no event.
     #[cfg_attr(feature = "serde", serde(default))]
     pub includes_self: bool,
-    /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. A
-    /// change of this value causes no event.
+    /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. In a
+    /// registry, a renewal of the entry counts as a heartbeat. A change of this value causes no event.
     pub heartbeat_timeout_ms: Option<u64>,
     /// Members that the strategy does not report any more, at most [`NAMES_SHOWN_MAX`]. A change of this list
     /// causes no event.

@@ -26,9 +26,9 @@ mod sending;
 mod watcher;
 mod watching;
 
-/// Time between two heartbeats. Two packets per second are the traffic of Serf at rest.
-pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// Time without any message after which a node sends no heartbeats. So a heartbeat shows both directions.
+/// Time between two ring messages. Two packets per second are the traffic of Serf at rest.
+pub(crate) const RING_INTERVAL: Duration = Duration::from_millis(500);
+/// Time without any message after which a node sends no ring messages. So a ring message shows both directions.
 const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
@@ -50,7 +50,7 @@ pub struct Detector {
     unprobed: Unprobed,
     /// End of the time in which TCP is used too.
     tcp_until: Option<Instant>,
-    /// Predecessor in the ring, and the time at which its heartbeat is late.
+    /// Predecessor in the ring, and the time at which its ring message is late.
     watched: Option<(NodeId, Instant)>,
     /// Last digest of the predecessor.
     received_digest: Option<Digest>,
@@ -68,7 +68,7 @@ pub struct Detector {
     watchers: Watchers,
     /// Present if the local daemon is a watcher.
     sweep: Option<Sweep>,
-    heartbeat_at: Instant,
+    ring_message_at: Instant,
     round_at: Option<Instant>,
     random: fastrand::Rng,
     outputs: VecDeque<Output>,
@@ -100,7 +100,7 @@ impl Detector {
             silent_rounds: 0,
             watchers: Watchers::default(),
             sweep: None,
-            heartbeat_at: now,
+            ring_message_at: now,
             round_at: None,
             random,
             outputs: VecDeque::new(),
@@ -274,13 +274,13 @@ impl Detector {
             self.start_probe(watched);
         }
         self.probe_late_members(now);
-        if self.heartbeat_at <= now {
-            self.heartbeat_at = now + HEARTBEAT_INTERVAL;
+        if self.ring_message_at <= now {
+            self.ring_message_at = now + RING_INTERVAL;
             if self.sweep.is_some() {
                 self.ping_in_turn(now);
             } else {
                 self.watchers.expire(now);
-                self.send_heartbeat(now);
+                self.send_ring_message(now);
                 self.repair();
             }
         }
@@ -291,7 +291,7 @@ impl Detector {
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
         let late_at = self.watched.map(|(_, late_at)| late_at).or_else(|| self.sweep.as_ref()?.late_at);
-        self.round_at.into_iter().chain(late_at).fold(self.heartbeat_at, Instant::min)
+        self.round_at.into_iter().chain(late_at).fold(self.ring_message_at, Instant::min)
     }
 
     /// Returns the next output, and removes it.
@@ -303,7 +303,7 @@ impl Detector {
 
     fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
         match body {
-            Body::Heartbeat | Body::Guard(_) => {}
+            Body::Ring | Body::Guard(_) => {}
             Body::Ping { description, relay_to } => {
                 self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
                 if NodeId::of(description.node.name()) == sender {
@@ -528,17 +528,17 @@ impl Detector {
     // The ring
 
     fn watch(&mut self, id: NodeId, now: Instant) {
-        self.watched = Some((id, now + HEARTBEAT_INTERVAL + self.round_time()));
+        self.watched = Some((id, now + RING_INTERVAL + self.round_time()));
     }
 
-    fn send_heartbeat(&mut self, now: Instant) {
+    fn send_ring_message(&mut self, now: Instant) {
         let has_reception = now <= self.received_at + RECEPTION_AGE_MAX;
         let successor = around(self.peers.alive(), self.id).next().filter(|_| has_reception);
         let address = successor.and_then(|id| self.peers.get(id)?.route.address());
-        self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Heartbeat);
+        self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Ring);
     }
 
-    /// Finds what heartbeats and alerts do not show: peers that answer again, and lost messages. Each step
+    /// Finds what ring messages and alerts do not show: peers that answer again, and lost messages. Each step
     /// has a constant number of messages.
     fn repair(&mut self) {
         let own = self.digest();

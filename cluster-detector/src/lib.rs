@@ -1,10 +1,10 @@
 //! Failure detector between daemons, without I/O. Strategies supply the members, so it only decides which are
 //! dead.
 //!
-//! 1. The living members form a ring. Each sends a heartbeat to its successor, as `FD_SOCK` of [JGroups]
+//! 1. The living members form a ring. Each sends a *ring message* to its successor, as `FD_SOCK` of [JGroups]
 //!    watches one neighbour. So the traffic at rest does not depend on the size of the cluster. A node that
-//!    receives nothing sends no heartbeat, and its pings do not count. So `alive` shows both directions.
-//! 2. If a heartbeat is late, its sender is a *suspect*. It is pinged in rounds: directly, and through two
+//!    receives nothing sends no ring message, and its pings do not count. So `alive` shows both directions.
+//! 2. If a ring message is late, its sender is a *suspect*. It is pinged in rounds: directly, and through two
 //!    *witnesses*. These are the indirect probes of [SWIM]. Any answer ends the suspicion.
 //! 3. A round counts only if a witness replies, with the `nack` of [Lifeguard]. So an observer that is slow
 //!    or has lost its network sends no alert. It decides for itself after the grace period.

@@ -55,7 +55,8 @@ pub struct Message {
 /// New variants belong at the end, because their numbers are part of the datagram.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
-    Heartbeat,
+    /// Ring message: shows the successor in the ring that the sender lives. It has no answer.
+    Ring,
     /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
     Ping {
         description: Description,

@@ -10,7 +10,7 @@ use crate::{message::Conclusion, peers::Peer, route::Search};
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
 pub(crate) const ROUNDS: u32 = 16;
-/// First rounds, which have no witnesses. A late heartbeat is usually a single lost packet.
+/// First rounds, which have no witnesses. A late ring message is usually a single lost packet.
 const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;

@@ -55,7 +55,7 @@ impl Runner<'_> {
         self.check(&name("bad options"), || bad_options(plugin, export, start));
         self.check(&name("options"), || options(plugin, start))?;
         let trial = self.check(&name("start"), || Trial::start(plugin, start))?;
-        self.check(&name("heartbeats"), || trial.count_heartbeats());
+        self.check(&name("keep-alives"), || trial.count_keep_alives());
         self.check(&name("stop"), || trial.stop())?;
         self.check(&name("second start"), || {
             let (trial, text) = Trial::start(plugin, start)?;

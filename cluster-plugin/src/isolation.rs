@@ -59,7 +59,8 @@ pub struct ProcessConfig {
     /// Limit of its memory, in MiB. Needs Linux.
     #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub memory_mib_max: NonZeroU32,
-    /// Time without a heartbeat after which the process counts as hung and is killed. At least 100 ms.
+    /// Time without a keep-alive after which the process counts as hung and is killed. A plugin sends
+    /// keep-alives while its thread is not blocked. At least 100 ms.
     #[serde(deserialize_with = "hang_after")]
     #[schemars(with = "ConfigDuration")]
     pub hang_after: ConfigDuration,
@@ -70,7 +71,7 @@ pub struct ProcessConfig {
 #[serde(transparent)]
 pub struct Variables(pub BTreeMap<String, String>);
 
-/// A busy machine can delay a heartbeat for this long at any time.
+/// A busy machine can delay a keep-alive for this long at any time.
 const HANG_AFTER_MIN: Duration = Duration::from_millis(100);
 const IN_PROCESS: &str = "in-process";
 const PROCESS: &str = "process";

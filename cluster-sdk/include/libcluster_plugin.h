@@ -100,7 +100,8 @@ typedef struct {
 typedef struct {
     uint64_t functions;
     const void *reserved;
-    /* If the context of `start` has heartbeat_ms, the thread of the instance must call this at that interval, from its
+    /* Sends a keep-alive, which shows that the thread of the instance is not blocked.
+     * If the context of `start` has heartbeat_ms, the thread of the instance must call this at that interval, from its
      * start on. Otherwise, its process is killed. See libcluster_heartbeat_ms. */
     void (*heartbeat)(const void *ctx);
     void (*log)(const void *ctx, uint32_t level, libcluster_bytes target, libcluster_bytes message);

@@ -26,7 +26,7 @@ use crate::{
 /// Context of a start, which the ABI passes as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StartContext {
-    /// Interval of heartbeats. The daemon sets it for plugin processes. The C header reads it as the first key.
+    /// Interval of keep-alives. The daemon sets it for plugin processes. The C header reads it as the first key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heartbeat_ms: Option<u64>,
     pub(crate) topology: String,
@@ -56,10 +56,10 @@ impl Thread {
         host: HostClient,
     ) -> io::Result<Self> {
         let clock = Clock::of_this_start();
-        let heartbeat = context.heartbeat_ms.map(|ms| Duration::from_millis(ms.max(1)));
+        let keep_alive = context.heartbeat_ms.map(|ms| Duration::from_millis(ms.max(1)));
         let settings = Settings {
             log_level: context.log_level,
-            heartbeat,
+            keep_alive,
             diagnose: context.diagnose,
             clock: clock.clone(),
         };

@@ -53,7 +53,7 @@
 //! - With a [`NameTemplate`], the configuration can set the names of nodes: `"{basename}@{ip}"`.
 //! - `cluster_sdk::http` (feature `http`) requests JSON APIs, with retries, pagination, limits, secrets and
 //!   proxies.
-//! - Do not block the thread for seconds: the daemon ends a plugin process that sends no heartbeats. Move
+//! - Do not block the thread for seconds: the daemon ends a plugin process that sends no keep-alives. Move
 //!   such work to `tokio::task::spawn_blocking`.
 //! - Do not install signal handlers.
 //! - `testing::TestHost` (feature `testing`) runs strategies and connectors in tests, optionally with a fake

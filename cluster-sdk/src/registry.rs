@@ -18,11 +18,11 @@ use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 /// The value of the type is a connection to the store. The SDK decides when to use it:
 ///
 /// - It announces the local node at an [interval](Registry::interval) that varies, and when the node changes.
+///   This is the *renewal* of its entry. The counter `heartbeats` shows the number of attempts.
 /// - If an operation fails, or takes longer than 5 s, it drops the connection. It connects again with growing
 ///   delays of at most one interval. A single error, such as the end of an idle connection, is no outage.
 /// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
-/// - A node whose entry expires is silent, as if its heartbeats had ended. A node that leaves is removed
-///   immediately.
+/// - A node whose entry expires is silent. A node that leaves is removed immediately.
 /// - A lost node is connected again when it answers the failure detector, or when its entry has outlasted two
 ///   intervals. So a node of another cluster cannot take the place of a crashed one.
 /// - An invalid entry is skipped. The topology shows the reason.
@@ -78,10 +78,10 @@ pub trait Registry: Sized + 'static {
     const NAME: &'static str;
     /// Options of the strategy. Users see the doc comments of the type and its fields.
     type Config: DeserializeOwned + JsonSchema;
-    /// Default time between two heartbeats, and between two lists.
+    /// Default time between two renewals, and between two lists.
     const INTERVAL: Duration = Duration::from_secs(3);
 
-    /// Returns the time between two heartbeats, for strategies with an option for it. All nodes need the
+    /// Returns the time between two renewals, for strategies with an option for it. All nodes need the
     /// same.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {

@@ -32,7 +32,7 @@ const COUNTERS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) log_level: String,
-    pub(crate) heartbeat: Option<Duration>,
+    pub(crate) keep_alive: Option<Duration>,
     pub(crate) diagnose: Option<DiagnosisContext>,
     pub(crate) clock: Clock,
 }
@@ -78,10 +78,10 @@ fn work(
     };
     let tasks = LocalSet::new();
     let context = Context::new(Arc::clone(shared));
-    if let Some(interval) = settings.heartbeat {
-        // The first heartbeat is sent before any code of the plugin runs.
-        shared.host.heartbeat();
-        tasks.spawn_local(send_heartbeats(Arc::clone(shared), interval));
+    if let Some(interval) = settings.keep_alive {
+        // The first keep-alive is sent before any code of the plugin runs.
+        shared.host.keep_alive();
+        tasks.spawn_local(send_keep_alives(Arc::clone(shared), interval));
     }
     let ended = guarded(|| {
         let ended = settings.clock.run(&runtime, &tasks, async {
@@ -100,11 +100,11 @@ fn work(
     ended.and_then(|ended| dropped.map(|()| ended))
 }
 
-/// Sends heartbeats, unless the thread is blocked.
-async fn send_heartbeats(shared: Arc<SharedState>, interval: Duration) {
+/// Sends keep-alives, unless the thread is blocked.
+async fn send_keep_alives(shared: Arc<SharedState>, interval: Duration) {
     loop {
         sleep(interval).await;
-        shared.host.heartbeat();
+        shared.host.keep_alive();
     }
 }
 

@@ -94,7 +94,7 @@ impl Strategy for Scripted {
                 Step::Log => log(),
                 Step::Yield => tokio::task::yield_now().await,
                 Step::Wait => pending().await,
-                // Several heartbeats long.
+                // Several keep-alives long.
                 Step::Block => {
                     let (_sender, never) = std::sync::mpsc::channel::<()>();
                     never.recv_timeout(Duration::from_millis(50)).unwrap_err();
@@ -493,7 +493,7 @@ fn diagnosis_returns_checks_without_other_work() {
     drop(running);
 }
 
-/// Records the first calls and the heartbeats.
+/// Records the first calls and the keep-alives.
 struct Calls(std::sync::mpsc::Sender<String>);
 
 impl RawHostCalls for Calls {
@@ -507,9 +507,9 @@ impl RawHostCalls for Calls {
     }
 }
 
-/// The first heartbeat comes before any work. A blocked instance sends none.
+/// The first keep-alive comes before any work. A blocked instance sends none.
 #[test]
-fn waiting_instance_sends_heartbeats() {
+fn waiting_instance_sends_keep_alives() {
     let (calls, called) = std::sync::mpsc::channel();
     let plugin = LoadedPlugin::from_entry(plugin()).unwrap();
     let start = |steps: Value| {
@@ -522,8 +522,8 @@ fn waiting_instance_sends_heartbeats() {
         start.log_level = LevelFilter::OFF;
         start
     };
-    let heartbeat = Some(Duration::from_millis(1));
-    let running = plugin.start_with(&start(json!(["healthy", "wait"])), heartbeat, Arc::new(Calls(calls)));
+    let keep_alive = Some(Duration::from_millis(1));
+    let running = plugin.start_with(&start(json!(["healthy", "wait"])), keep_alive, Arc::new(Calls(calls)));
     let next = || called.recv_timeout(cluster_sdk::testing::WAIT_MAX).unwrap();
     assert_eq!(next(), "Heartbeat");
     assert!(next().starts_with("Status"));
@@ -533,7 +533,7 @@ fn waiting_instance_sends_heartbeats() {
 
     let (calls, called) = std::sync::mpsc::channel();
     let steps = json!(["block", "fail"]);
-    let running = plugin.start_with(&start(steps), heartbeat, Arc::new(Calls(calls))).unwrap();
+    let running = plugin.start_with(&start(steps), keep_alive, Arc::new(Calls(calls))).unwrap();
     let calls: Vec<_> = called.iter().take_while(|call| !call.starts_with("Exited")).collect();
     assert_eq!(calls, ["Heartbeat"]);
     drop(running);

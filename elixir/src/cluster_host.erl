@@ -310,7 +310,7 @@ start(#state{members = Members} = State) ->
         Message = cluster_host_config:start_message(Options),
         Port = open_port({spawn_executable, Program}, Settings),
         send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
-        spawn_opt(fun() -> send_heartbeats(Port) end, [{priority, high}]),
+        spawn_opt(fun() -> send_keep_alives(Port) end, [{priority, high}]),
         Started#state{port = Port}
     catch
         error:Reason when is_atom(Reason) ->
@@ -321,8 +321,8 @@ start(#state{members = Members} = State) ->
 
 %% Shows that this node is not frozen, until the port is closed. The server cannot do that, because a busy node
 %% or a blocked log can delay it.
-send_heartbeats(Port) ->
-    send_to(Port, #{type => heartbeat}) andalso timer:sleep(?TICK_MS) =:= ok andalso send_heartbeats(Port).
+send_keep_alives(Port) ->
+    send_to(Port, #{type => heartbeat}) andalso timer:sleep(?TICK_MS) =:= ok andalso send_keep_alives(Port).
 
 %% Returns the time when this node started, which is a number that grows with each start.
 incarnation() ->

@@ -26,7 +26,7 @@ const HEARTBEATS_MAX: usize = 10_000;
 ///
 /// - Stricter isolation fails if two nodes write at the same time.
 /// - The time limits are a little longer than that of the SDK. They end a query whose client is gone.
-/// - A commit would wait indefinitely for a synchronous standby that is down. A lost heartbeat is repeated
+/// - A commit would wait indefinitely for a synchronous standby that is down. A lost renewal is repeated
 ///   anyway.
 /// - A policy that hides rows is an error, not an empty list.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;

@@ -6,8 +6,8 @@ use cluster_sdk::{ConfigDuration, ConfigError, Secret, schemars::JsonSchema, ser
 
 use crate::{plain_hosts::PlainHosts, table::TableName, timeline::History};
 
-const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(100);
-const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Options of the `postgres` strategy. The nodes meet in a table of a PostgreSQL database. If the database
 /// fails, no member changes.
@@ -42,8 +42,8 @@ pub struct PostgresConfig {
     /// Name of the cluster in the table. Only nodes with the same name find each other there. Default:
     /// `cluster` of the daemon.
     pub cluster: Option<String>,
-    /// Time between two heartbeats of a node. A killed node is down after at most six intervals and 5 s. Use
-    /// the same value for all nodes. Default: "3s".
+    /// Time between two renewals of the entry of a node. A killed node is down after at most six intervals and
+    /// 5 s. Use the same value for all nodes. Default: "3s".
     #[serde(default = "heartbeat_interval")]
     pub heartbeat_interval: ConfigDuration,
     /// Also find nodes that use `libcluster_postgres` with this `channel_name`, and be found by them. Its
@@ -85,7 +85,7 @@ impl PostgresConfig {
     pub(crate) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let interval = self.heartbeat_interval.get();
-        if !(HEARTBEAT_INTERVAL_MIN..=HEARTBEAT_INTERVAL_MAX).contains(&interval) {
+        if !(RENEWAL_INTERVAL_MIN..=RENEWAL_INTERVAL_MAX).contains(&interval) {
             errors.push(ConfigError::new("heartbeat_interval", "must be between 100ms and 60s"));
         }
         if self.client_cert.is_some() != self.client_key.is_some() {

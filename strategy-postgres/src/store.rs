@@ -182,7 +182,7 @@ impl Registry for Postgres {
 
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         self.hosts.review(&self.connection).await?;
-        // Only heartbeats mark expired entries, and there may be no other node that sends heartbeats.
+        // Only renewals mark expired entries, and there may be no other node that renews its entry.
         let is_complete = self.partial_lists == 0 || !self.has_announced;
         let changes = self.connection.changes();
         let parameters: [Parameter<'_>; 3] = [

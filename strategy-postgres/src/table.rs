@@ -55,7 +55,7 @@ impl TableName {
     /// Creates the table. Several nodes may do so at the same time. Default privileges allow other roles only
     /// to read it, which backups require.
     ///
-    /// Heartbeats change no column that has an index, so PostgreSQL updates them in place, in the free half
+    /// Renewals change no column that has an index, so PostgreSQL updates them in place, in the free half
     /// of a page.
     pub(crate) fn create(&self) -> String {
         let table = self.quoted();
@@ -144,7 +144,7 @@ impl TableName {
     /// Writes or renews an entry, and returns whether it is new. The entry of a later start of the node stays
     /// until it ends. A node that leaves changes only its own entry.
     ///
-    /// Some heartbeats also sweep the table: they mark all expired entries, so the list needs to read only
+    /// Some renewals also sweep the table: they mark all expired entries, so the list needs to read only
     /// changes.
     ///
     /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds,

@@ -40,7 +40,8 @@ pub struct TopologySpec {
     /// Connector that connects the nodes. With one, a node is up only while it is connected.
     pub connector: Option<ConnectorId>,
     /// Whether the nodes announce themselves, as with gossip and registries. Then each report is a heartbeat,
-    /// and describes its node. Otherwise, a report only shows that the node exists.
+    /// and describes its node. Otherwise, a report only shows that the node exists. The membership treats the
+    /// renewal of an entry in a registry as a heartbeat.
     pub has_heartbeats: bool,
     /// Whether the failure detector watches the nodes. Then being listed is not enough for the state `up`.
     pub uses_failure_detector: bool,

@@ -8,13 +8,13 @@ use std::time::Instant;
 
 use cluster_datagram::Endpoint;
 
-use super::{Detector, HEARTBEAT_INTERVAL};
+use super::{Detector, RING_INTERVAL};
 use crate::{
     message::{Body, NodeId},
     peers::around,
 };
 
-/// Number of living members, and of other ones, that a watcher pings in one heartbeat interval.
+/// Number of living members, and of other ones, that a watcher pings in one `RING_INTERVAL`.
 const ALIVE_PINGS_MAX: usize = 16;
 const SILENT_PINGS_MAX: usize = 8;
 /// Rounds after which a ping without an answer starts a probe. By default, they allow a round trip of 200 ms.
@@ -26,7 +26,7 @@ impl Detector {
     /// Returns the ping of a watcher.
     pub(super) fn watch_request(&self) -> Body {
         let intervals = LEASE_TURNS * (1 + self.peers.alive().len() / ALIVE_PINGS_MAX);
-        let lease = HEARTBEAT_INTERVAL.saturating_mul(u32::try_from(intervals).unwrap_or(u32::MAX));
+        let lease = RING_INTERVAL.saturating_mul(u32::try_from(intervals).unwrap_or(u32::MAX));
         Body::Watch { lease_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX) }
     }
 

@@ -29,7 +29,7 @@ use cluster_datagram::Endpoint;
 use self::{gate::Gate, poll::Poll, vote::Vote};
 pub use self::{output::GuardOutput, poll::ConnectionTest};
 use crate::{
-    detector::{Detector, HEARTBEAT_INTERVAL},
+    detector::{Detector, RING_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
     peers::ConnectionAge,
 };
@@ -258,7 +258,7 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
 fn is_cut_off(detector: &Detector, now: Instant) -> bool {
     let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);
     let peers = detector.peers.alive().len() + detector.peers.dead().len();
-    peers > 1 && silence >= HEARTBEAT_INTERVAL + detector.options.timeout
+    peers > 1 && silence >= RING_INTERVAL + detector.options.timeout
 }
 
 /// Returns the time limit of a poll: a round trip, a running test, and the own test.

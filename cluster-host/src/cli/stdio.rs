@@ -32,10 +32,10 @@ use crate::{clock, host::HostHandle};
 const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Time between two checks whether the first round is over. No event reports that a topology has answered.
 const FIRST_ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Time between two heartbeats of the parent process.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of intervals without a heartbeat after which the parent process is frozen. It allows a pause of 3 s.
-const MISSED_HEARTBEATS_MAX: u32 = 5;
+/// Time between two keep-alives of the parent process.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of intervals without a keep-alive after which the parent process is frozen. It allows a pause of 3 s.
+const MISSED_KEEP_ALIVES_MAX: u32 = 5;
 
 /// First line of standard input.
 #[derive(Debug, Deserialize)]
@@ -80,7 +80,8 @@ enum Message {
     /// A check that the daemon does not hang.
     Ping,
     /// The local node is not frozen.
-    Heartbeat,
+    #[serde(rename = "heartbeat")]
+    KeepAlive,
     /// The local node ends, and the other nodes must know.
     Leave,
 }
@@ -117,11 +118,11 @@ pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentEx
     thread::Builder::new()
         .name("stdio events".to_owned())
         .spawn(move || send_events(&runtime, &handle, events))?;
-    let (runtime, host, heartbeats) = (Handle::current(), host.clone(), watch::Sender::new(()));
-    runtime.spawn(watch_parent(host.clone(), heartbeats.subscribe()));
+    let (runtime, host, keep_alives) = (Handle::current(), host.clone(), watch::Sender::new(()));
+    runtime.spawn(watch_parent(host.clone(), keep_alives.subscribe()));
     thread::Builder::new()
         .name("stdio".to_owned())
-        .spawn(move || exit.send(handle_messages(&runtime, &host, &heartbeats)))?;
+        .spawn(move || exit.send(handle_messages(&runtime, &host, &keep_alives)))?;
     Ok(exited)
 }
 
@@ -165,14 +166,14 @@ async fn next_delivery(
     events.next().await
 }
 
-/// Reports the parent process as frozen while its heartbeats are missing. Intervals are counted instead of time, so
+/// Reports the parent process as frozen while its keep-alives are missing. Intervals are counted instead of time, so
 /// that a pause of both processes is no freeze.
-async fn watch_parent(host: HostHandle, mut heartbeats: watch::Receiver<()>) {
-    while heartbeats.changed().await.is_ok() {
+async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
+    while keep_alives.changed().await.is_ok() {
         host.set_frozen(false).await;
         let mut missed = 0;
-        while missed < MISSED_HEARTBEATS_MAX {
-            match timeout(HEARTBEAT_INTERVAL, heartbeats.changed()).await {
+        while missed < MISSED_KEEP_ALIVES_MAX {
+            match timeout(KEEP_ALIVE_INTERVAL, keep_alives.changed()).await {
                 Ok(Ok(())) => missed = 0,
                 Ok(Err(_closed)) => return,
                 Err(_elapsed) => missed += 1,
@@ -182,7 +183,7 @@ async fn watch_parent(host: HostHandle, mut heartbeats: watch::Receiver<()>) {
     }
 }
 
-fn handle_messages(runtime: &Handle, host: &HostHandle, heartbeats: &watch::Sender<()>) -> ParentExit {
+fn handle_messages(runtime: &Handle, host: &HostHandle, keep_alives: &watch::Sender<()>) -> ParentExit {
     while let Ok(line) = read_line()
         && !line.is_empty()
     {
@@ -205,7 +206,7 @@ fn handle_messages(runtime: &Handle, host: &HostHandle, heartbeats: &watch::Send
                     drop(send(&json!({ "type": "pong" })));
                 }
             }
-            Ok(Message::Heartbeat) => heartbeats.send_replace(()),
+            Ok(Message::KeepAlive) => keep_alives.send_replace(()),
             Ok(Message::Leave) => return ParentExit::Leave,
             Err(error) => warn!(%error, "a message of the parent process is invalid"),
         }

@@ -44,7 +44,7 @@ pub(crate) struct LocalNodeTracker {
     check: CheckState,
     /// Whether the application is a process of its own that neither started the daemon nor embeds it.
     is_sidecar: bool,
-    /// Whether the process that started the daemon has stopped sending heartbeats.
+    /// Whether the process that started the daemon has stopped sending keep-alives.
     is_parent_frozen: bool,
     run: Run,
     /// Number of requests to drain so far.

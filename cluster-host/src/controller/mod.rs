@@ -84,7 +84,7 @@ pub(crate) enum Command {
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
     UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
-    /// Reports whether the parent process has stopped sending heartbeats.
+    /// Reports whether the parent process has stopped sending keep-alives.
     SetFrozen(bool),
     /// Returns what a configuration would change.
     Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),

@@ -17,10 +17,10 @@ use cluster_sdk::{
 
 /// Time for the first result. It is the default of `cluster-host discover`.
 const START_WITHIN: Duration = Duration::from_secs(10);
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of heartbeats that must arrive after the first result, and their time. The daemon allows 10 s for each.
-const HEARTBEATS: u32 = 3;
-const HEARTBEATS_WITHIN: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of keep-alives that must arrive after the first result, and their time. The daemon allows 10 s for each.
+const KEEP_ALIVES: u32 = 3;
+const KEEP_ALIVES_WITHIN: Duration = Duration::from_secs(10);
 /// Time that the daemon gives an instance to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 /// Attempts to free an instance that has ended, and the time between them.
@@ -43,7 +43,7 @@ struct Record {
 
 #[derive(Default)]
 struct Calls {
-    heartbeats: u32,
+    keep_alives: u32,
     /// Description of the first report, problem or completed operation.
     result: Option<String>,
     has_list: bool,
@@ -71,7 +71,7 @@ impl Trial {
         }
         let calls = trial.record.wait(START_WITHIN, |calls| calls.result.is_some());
         calls.require_running()?;
-        let help = if calls.heartbeats < HEARTBEATS {
+        let help = if calls.keep_alives < KEEP_ALIVES {
             "the thread of the instance is blocked; in Rust, move blocking work to `spawn_blocking`"
         } else {
             "report nodes, an empty partial list or a problem; a connector must complete each operation"
@@ -96,19 +96,19 @@ impl Trial {
         let record = Arc::new(Record::default());
         let decoder = CallDecoder::new(Arc::<Record>::clone(&record));
         let recorder = Arc::new(Recorder { decoder, record: Arc::clone(&record) });
-        Ok(Self { instance: plugin.start_with(start, Some(HEARTBEAT_INTERVAL), recorder)?, record })
+        Ok(Self { instance: plugin.start_with(start, Some(KEEP_ALIVE_INTERVAL), recorder)?, record })
     }
 
-    pub(super) fn count_heartbeats(&self) -> Result<((), String), Failure> {
-        let before = self.record.lock().heartbeats;
-        let calls = self.record.wait(HEARTBEATS_WITHIN, |calls| calls.heartbeats - before >= HEARTBEATS);
+    pub(super) fn count_keep_alives(&self) -> Result<((), String), Failure> {
+        let before = self.record.lock().keep_alives;
+        let calls = self.record.wait(KEEP_ALIVES_WITHIN, |calls| calls.keep_alives - before >= KEEP_ALIVES);
         calls.require_running()?;
-        match calls.heartbeats - before {
-            HEARTBEATS.. => Ok(((), "they continue while the instance runs".to_owned())),
+        match calls.keep_alives - before {
+            KEEP_ALIVES.. => Ok(((), "they continue while the instance runs".to_owned())),
             count => Err((
                 format!(
-                    "{count} heartbeats in {HEARTBEATS_WITHIN:?}, but heartbeat_ms is {}",
-                    HEARTBEAT_INTERVAL.as_millis()
+                    "{count} keep-alives in {KEEP_ALIVES_WITHIN:?}, but heartbeat_ms is {}",
+                    KEEP_ALIVE_INTERVAL.as_millis()
                 ),
                 "call `heartbeat` at that interval; in Rust, move blocking work to `spawn_blocking`",
             )),
@@ -227,7 +227,7 @@ impl RawHostCalls for Recorder {
             self.record
                 .violate("it calls the daemon after `exited`".to_owned(), "make `exited` the last call");
         } else if call == Call::Heartbeat {
-            self.record.update(|calls| calls.heartbeats = calls.heartbeats.saturating_add(1));
+            self.record.update(|calls| calls.keep_alives = calls.keep_alives.saturating_add(1));
         }
         let code = self.decoder.call(call);
         if [Code::MALFORMED, Code::OUT_OF_ORDER, Code::TOO_LARGE].contains(&code) {

@@ -221,9 +221,9 @@ impl PluginProcess {
 
     fn start(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let request: StartRequest = parse(request)?;
-        let heartbeat = request.heartbeat;
+        let keep_alive = request.keep_alive;
         let host = Arc::clone(&self.host);
-        self.instance = Some(self.plugin()?.start_with(&request.into_start(), Some(heartbeat), host)?);
+        self.instance = Some(self.plugin()?.start_with(&request.into_start(), Some(keep_alive), host)?);
         Ok(Vec::new())
     }
 }

@@ -14,8 +14,8 @@ pub(super) enum Missed {
     Stop,
     /// The instance did not start.
     Start,
-    /// The process sent no heartbeat, or did not read its messages.
-    Heartbeat,
+    /// The process sent no keep-alive, or did not read its messages.
+    KeepAlive,
 }
 
 /// The deadlines that apply now. `None` stands for a deadline that does not apply.
@@ -26,29 +26,29 @@ pub(super) struct Deadlines {
     stop: Option<Instant>,
     /// Applies until the instance has started.
     start: Option<Instant>,
-    /// Applies from the start of the instance, or from its first heartbeat.
-    heartbeat: Option<Instant>,
+    /// Applies from the start of the instance, or from its first keep-alive.
+    keep_alive: Option<Instant>,
     /// Applies while messages wait in the socket and the instance has started.
     read: Option<Instant>,
 }
 
 impl Deadlines {
     pub(super) fn new(now: Instant, hang_after: Duration) -> Self {
-        Self { hang_after, stop: None, start: now.checked_add(START_WITHIN), heartbeat: None, read: None }
+        Self { hang_after, stop: None, start: now.checked_add(START_WITHIN), keep_alive: None, read: None }
     }
 
-    /// Returns the longest time without a heartbeat.
+    /// Returns the longest time without a keep-alive.
     pub(super) fn hang_after(&self) -> Duration {
         self.hang_after
     }
 
     pub(super) fn on_started(&mut self, now: Instant) {
         self.start = None;
-        self.on_heartbeat(now);
+        self.on_keep_alive(now);
     }
 
-    pub(super) fn on_heartbeat(&mut self, now: Instant) {
-        self.heartbeat = now.checked_add(self.hang_after);
+    pub(super) fn on_keep_alive(&mut self, now: Instant) {
+        self.keep_alive = now.checked_add(self.hang_after);
     }
 
     /// The process has read a part of its messages.
@@ -87,8 +87,8 @@ impl Deadlines {
         [
             (Missed::Stop, self.stop),
             (Missed::Start, self.start),
-            (Missed::Heartbeat, self.heartbeat),
-            (Missed::Heartbeat, read),
+            (Missed::KeepAlive, self.keep_alive),
+            (Missed::KeepAlive, read),
         ]
     }
 }
@@ -116,14 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_must_begin_and_continue() {
+    fn keep_alives_must_begin_and_continue() {
         let now = Instant::now();
         let mut deadlines = started(now);
-        assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::Heartbeat));
-        deadlines.on_heartbeat(now);
-        deadlines.on_heartbeat(now + SECOND);
+        assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::KeepAlive));
+        deadlines.on_keep_alive(now);
+        deadlines.on_keep_alive(now + SECOND);
         assert_eq!(deadlines.next(), Some(now + SECOND + HANG_AFTER));
-        assert_eq!(deadlines.missed(now + SECOND + HANG_AFTER), Some(Missed::Heartbeat));
+        assert_eq!(deadlines.missed(now + SECOND + HANG_AFTER), Some(Missed::KeepAlive));
     }
 
     #[test]
@@ -132,8 +132,8 @@ mod tests {
         let mut deadlines = started(now);
         deadlines.on_blocked(now);
         deadlines.on_blocked(now + SECOND);
-        deadlines.on_heartbeat(now + SECOND);
-        assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::Heartbeat));
+        deadlines.on_keep_alive(now + SECOND);
+        assert_eq!(deadlines.missed(now + HANG_AFTER), Some(Missed::KeepAlive));
         deadlines.on_read();
         assert_eq!(deadlines.missed(now + HANG_AFTER), None);
     }
@@ -150,7 +150,7 @@ mod tests {
     fn the_first_stop_counts_and_is_reported_first() {
         let now = Instant::now();
         let mut deadlines = started(now);
-        deadlines.on_heartbeat(now);
+        deadlines.on_keep_alive(now);
         deadlines.on_stop(now, 2 * SECOND);
         deadlines.on_stop(now, 100 * SECOND);
         assert_eq!(deadlines.next(), Some(now + 2 * SECOND));

@@ -43,8 +43,8 @@ use crate::{
 };
 
 const MIB: u64 = 1024 * 1024;
-/// Heartbeats within `hang_after`.
-const HEARTBEATS: u32 = 4;
+/// Keep-alives within `hang_after`.
+const KEEP_ALIVES: u32 = 4;
 
 /// A plugin that runs in processes of its own.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl Launcher {
         let hang_after = self.process.hang_after.get();
         let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);
         let mut session = Session::new(process, socket, output.into(), dispatcher)?;
-        session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / HEARTBEATS))));
+        session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / KEEP_ALIVES))));
         Ok(ProcessInstance::new(session, receiver))
     }
 }

@@ -73,7 +73,7 @@ pub(super) struct ValidateRequest {
     pub(super) local: LocalNode,
 }
 
-/// [`InstanceArgs`] that can be serialized, and the interval of the heartbeats.
+/// [`InstanceArgs`] that can be serialized, and the interval of the keep-alives.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StartRequest {
     kind: ExportKind,
@@ -83,11 +83,12 @@ pub(super) struct StartRequest {
     local: LocalNode,
     log_level: String,
     diagnose: Option<DiagnosisContext>,
-    pub(super) heartbeat: Duration,
+    #[serde(rename = "heartbeat")]
+    pub(super) keep_alive: Duration,
 }
 
 impl StartRequest {
-    pub(super) fn new(start: &InstanceArgs, heartbeat: Duration) -> Self {
+    pub(super) fn new(start: &InstanceArgs, keep_alive: Duration) -> Self {
         Self {
             kind: start.kind,
             name: start.name.clone(),
@@ -96,7 +97,7 @@ impl StartRequest {
             local: start.local.clone(),
             log_level: start.log_level.to_string(),
             diagnose: start.diagnose.clone(),
-            heartbeat,
+            keep_alive,
         }
     }
 

@@ -176,7 +176,7 @@ impl Session {
     }
 
     fn check_deadlines(&mut self) -> Result<(), ExitCause> {
-        // If `cluster-host` itself was blocked, the heartbeats are still in the socket.
+        // If `cluster-host` itself was blocked, the keep-alives are still in the socket.
         for _read in 0..LATE_READS_MAX {
             if !self.read()? {
                 break;
@@ -221,9 +221,9 @@ impl Session {
             }
             ExitCause::Closed => (ExitCode::FAILED, Some(self.describe_exit(status).into())),
             ExitCause::Frame(error) => (ExitCode::FAILED, killed(format!("it sent {error}"))),
-            ExitCause::Missed(Missed::Heartbeat) => {
+            ExitCause::Missed(Missed::KeepAlive) => {
                 let hang_after = self.dispatcher.deadlines.hang_after();
-                (ExitCode::FAILED, killed(format!("no heartbeat within {hang_after:?}")))
+                (ExitCode::FAILED, killed(format!("no keep-alive within {hang_after:?}")))
             }
             ExitCause::Missed(Missed::Start) => {
                 (ExitCode::FAILED, killed(format!("it did not start within {START_WITHIN:?}")))
@@ -309,7 +309,7 @@ impl Dispatcher {
             }
         };
         match call {
-            Call::Heartbeat => self.deadlines.on_heartbeat(Instant::now()),
+            Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
             Call::ReportBegin { .. } => self.report = self.receiver.call(call),
             Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
             // The report was rejected, so its other chunks are ignored.

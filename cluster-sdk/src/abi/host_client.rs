@@ -77,14 +77,14 @@ impl HostClient {
         (before & CLOSED == 0).then(|| call(self.table, self.ctx))
     }
 
-    pub(crate) fn heartbeat(&self) {
+    pub(crate) fn keep_alive(&self) {
         // SAFETY: the table and the context are valid until the gate is closed and no call is in progress.
         self.call(|table, ctx| unsafe { table.heartbeat()(ctx) });
     }
 
     pub(crate) fn log(&self, level: LevelCode, target: &str, message: &str) {
         self.call(|table, ctx| {
-            // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+            // SAFETY: as in `keep_alive`; the bytes are lent for the call.
             unsafe { table.log()(ctx, level, text(target), text(message)) }
         });
     }
@@ -100,7 +100,7 @@ impl HostClient {
         };
         let ttl_ms = ttl.map_or(TTL_NONE, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(TTL_NONE));
         let _one_at_a_time = self.composing.lock().unwrap_or_else(PoisonError::into_inner);
-        // SAFETY: as in `heartbeat`.
+        // SAFETY: as in `keep_alive`.
         self.checked(|table, ctx| unsafe { table.report_begin()(ctx, kind, completeness, ttl_ms) })?;
         let part = match report {
             Report::Reset(view) => view.part.as_deref(),
@@ -117,7 +117,7 @@ impl HostClient {
                 self.section(SectionCode::SILENT, &changes.silent)?;
             }
         }
-        // SAFETY: as in `heartbeat`.
+        // SAFETY: as in `keep_alive`.
         self.checked(|table, ctx| unsafe { table.report_commit()(ctx) })
     }
 
@@ -126,7 +126,7 @@ impl HostClient {
     }
 
     fn chunk(&self, section: SectionCode, bytes: &[u8]) -> Result<(), ReportError> {
-        // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+        // SAFETY: as in `keep_alive`; the bytes are lent for the call.
         self.checked(|table, ctx| unsafe { table.report_chunk()(ctx, section, Bytes::new(bytes)) })
     }
 
@@ -136,20 +136,20 @@ impl HostClient {
 
     pub(crate) fn status(&self, health: HealthCode, reason: Option<&Reason>, counters: &str) {
         self.call(|table, ctx| {
-            // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+            // SAFETY: as in `keep_alive`; the bytes are lent for the call.
             unsafe { table.status()(ctx, health, raw(reason), text(counters)) }
         });
     }
 
     pub(crate) fn completed(&self, op: u64, outcome: OutcomeCode, reason: Option<&Reason>) {
-        // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+        // SAFETY: as in `keep_alive`; the bytes are lent for the call.
         self.call(|table, ctx| unsafe { table.completed()(ctx, op, outcome, raw(reason)) });
     }
 
     pub(crate) fn connection(&self, generation: u64, node: &NodeName, state: Result<(), &Reason>) {
         let up = if state.is_ok() { Flag::YES } else { Flag::NO };
         self.call(|table, ctx| {
-            // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+            // SAFETY: as in `keep_alive`; the bytes are lent for the call.
             unsafe { table.connection()(ctx, generation, text(node.as_str()), up, raw(state.err())) }
         });
     }
@@ -160,15 +160,15 @@ impl HostClient {
             Node::new(node.clone()).encode(&mut records);
         }
         let _one_at_a_time = self.composing.lock().unwrap_or_else(PoisonError::into_inner);
-        // SAFETY: as in `heartbeat`.
+        // SAFETY: as in `keep_alive`.
         let begun = self.checked(|table, ctx| unsafe { table.connections_begin()(ctx, generation) });
         let sent = begun.and_then(|()| {
             chunks(&records).try_for_each(|chunk| {
-                // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+                // SAFETY: as in `keep_alive`; the bytes are lent for the call.
                 self.checked(|table, ctx| unsafe { table.connections_chunk()(ctx, Bytes::new(chunk)) })
             })
         });
-        // SAFETY: as in `heartbeat`.
+        // SAFETY: as in `keep_alive`.
         let ended = sent.and_then(|()| self.checked(|table, ctx| unsafe { table.connections_commit()(ctx) }));
         if let Err(err) = ended {
             tracing::debug!(%err, "the list of connections was rejected");
@@ -177,18 +177,18 @@ impl HostClient {
 
     pub(crate) fn availability(&self, state: Result<(), &Reason>) {
         let available = if state.is_ok() { Flag::YES } else { Flag::NO };
-        // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+        // SAFETY: as in `keep_alive`; the bytes are lent for the call.
         self.call(|table, ctx| unsafe { table.availability()(ctx, available, raw(state.err())) });
     }
 
     pub(crate) fn local(&self, report: LocalReport) {
         let report = report.encode();
-        // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+        // SAFETY: as in `keep_alive`; the bytes are lent for the call.
         self.call(|table, ctx| unsafe { table.local()(ctx, Bytes::new(&report)) });
     }
 
     pub(crate) fn exited(&self, kind: ExitCode, reason: Option<&Reason>) {
-        // SAFETY: as in `heartbeat`; the bytes are lent for the call.
+        // SAFETY: as in `keep_alive`; the bytes are lent for the call.
         self.call(|table, ctx| unsafe { table.exited()(ctx, kind, raw(reason)) });
     }
 }

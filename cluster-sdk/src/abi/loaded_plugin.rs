@@ -208,22 +208,22 @@ impl LoadedPlugin {
         self.start_with(start, None, Arc::new(CallDecoder::new(callbacks)))
     }
 
-    /// Starts an instance with raw callbacks, for a process that forwards the calls to the host. With a
-    /// heartbeat, the instance sends `Call::Heartbeat` at this interval, unless its thread is blocked.
+    /// Starts an instance with raw callbacks, for a process that forwards the calls to the host. With
+    /// `keep_alive`, the instance sends `Call::Heartbeat` at this interval, unless its thread is blocked.
     ///
     /// # Errors
     /// Same as [`LoadedPlugin::start`].
     pub fn start_with(
         &self,
         start: &InstanceArgs,
-        heartbeat: Option<Duration>,
+        keep_alive: Option<Duration>,
         calls: Arc<impl RawHostCalls + 'static>,
     ) -> Result<RunningInstance, PluginError> {
         let context = StartContext {
             topology: start.topology.clone(),
             local: start.local.clone(),
             log_level: start.log_level.to_string(),
-            heartbeat_ms: heartbeat.map(millis),
+            heartbeat_ms: keep_alive.map(millis),
             diagnose: start.diagnose.clone(),
         };
         let (config, context) = (to_json(&start.config), to_json(&context));

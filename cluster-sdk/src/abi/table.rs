@@ -246,7 +246,8 @@ codes! {
 #[sabi(kind(Prefix(prefix_ref = HostTable_Ref, prefix_fields = HostTable_Prefix)))]
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct HostTable {
-    /// Reports that the thread of the instance is not blocked: see `heartbeat_ms` in [`StartArgs::context`].
+    /// Sends a keep-alive, which shows that the thread of the instance is not blocked: see
+    /// `heartbeat_ms` in [`StartArgs::context`].
     pub heartbeat: unsafe extern "C" fn(ctx: HostCtx),
     /// Logs a line in UTF-8.
     pub log: unsafe extern "C" fn(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes),

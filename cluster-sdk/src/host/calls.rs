@@ -42,7 +42,7 @@ impl<'a> From<&'a Reason> for ReasonBytes<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the parameters are those of the functions of `HostTable`")]
 pub enum Call<'a> {
-    /// Heartbeat of an instance in a plugin process.
+    /// Keep-alive of an instance in a plugin process: its thread is not blocked.
     Heartbeat,
     /// Log line.
     Log { level: LevelCode, target: &'a [u8], message: &'a [u8] },

@@ -255,7 +255,7 @@ impl Protocol {
             if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
             } else {
-                // A store may list an expired entry until the next heartbeat of another node, as `postgres` does.
+                // A store may list an expired entry until the next renewal of another node, as `postgres` does.
                 living.push(node.clone().with_lease(self.entry_ttl() + self.interval));
             }
             self.peers.insert(node.name().clone(), (node, now));
@@ -265,7 +265,7 @@ impl Protocol {
         (living, left)
     }
 
-    /// Returns the time to live of a report: the time from the last heartbeat of a node until the node is
+    /// Returns the time to live of a report: the time from the last renewal of a node until the node is
     /// silent.
     ///
     /// A node is reported until its entry expires. So if an entry is missing, its part of that time is

@@ -53,7 +53,7 @@ impl Registry for Etcd {
         let entry = found.pointer("/kvs/0").unwrap_or(&Value::Null);
         if let Ok(stored) = decode(entry) {
             let is_later = stored.incarnation() > node.incarnation() && !stored.has_left();
-            // Renewing the lease changes no key, so a heartbeat does not wake the other nodes.
+            // A renewal of the lease changes no key, so it does not wake the other nodes.
             if is_later || (stored == *node && self.renew(&entry["lease"]).await?) {
                 return Ok(());
             }
@@ -61,7 +61,7 @@ impl Registry for Etcd {
         let lease = self.call("lease/grant", json!({ "TTL": ttl.as_millis().div_ceil(1_000) })).await?;
         let value = BASE64.encode(serde_json::to_vec(node)?);
         let put = json!({ "request_put": { "key": key, "value": value, "lease": lease.get("ID") } });
-        // If another process has written the key since the read, nothing is written until the next heartbeat.
+        // If another process has written the key since the read, nothing is written until the next renewal.
         let revision = entry["mod_revision"].as_str().unwrap_or("0");
         let is_unchanged = json!({ "key": key, "target": "MOD", "mod_revision": revision });
         self.call("kv/txn", json!({ "compare": [is_unchanged], "success": [put] })).await?;

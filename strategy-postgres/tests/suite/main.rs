@@ -102,7 +102,7 @@ fn changes_are_found_behind_pgbouncer() {
     a.wait_for_log("notifications of PostgreSQL do not arrive").unwrap();
 }
 
-/// Another node sees each deletion as silence, which the next heartbeat ends.
+/// Another node sees each deletion as silence, which the next renewal ends.
 #[test]
 #[ignore = "make test-all"]
 fn the_table_is_created_again() {

@@ -29,7 +29,7 @@ fn members_come_and_go() {
     assert!(host.terminate().success(), "{}", host.log());
 }
 
-/// The plugin blocks before its first heartbeat.
+/// The plugin blocks before its first keep-alive.
 #[test]
 fn a_blocked_instance_is_killed() {
     let plugins = Plugins::with(&[]);
@@ -39,7 +39,7 @@ fn a_blocked_instance_is_killed() {
     );
     let config = config("/dev/null") + "opts.isolation.process.hang_after = '500ms'";
     let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
-    host.wait_health("hall", "degraded", &["no heartbeat within 500ms"]);
+    host.wait_health("hall", "degraded", &["no keep-alive within 500ms"]);
 }
 
 #[test]

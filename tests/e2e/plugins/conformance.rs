@@ -97,8 +97,8 @@ fn a_wrong_start_fails() {
 }
 
 #[test]
-fn a_missing_heartbeat_fails() {
-    assert_fails(("self->host->heartbeat(self->ctx)", "{}"), "machines: heartbeats: 0 heartbeats");
+fn a_missing_keep_alive_fails() {
+    assert_fails(("self->host->heartbeat(self->ctx)", "{}"), "machines: keep-alives: 0 keep-alives");
 }
 
 #[test]

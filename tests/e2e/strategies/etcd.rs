@@ -90,7 +90,7 @@ fn the_watch_reports_changes_immediately() {
     observer.wait("the node to leave", |view| view.state("n0@h").is_none());
 }
 
-/// A heartbeat changes no key. Invalid keys and other clusters do not change the list.
+/// A renewal changes no key. Invalid keys and other clusters do not change the list.
 #[test]
 #[ignore = "make test-real"]
 fn a_key_stays_unchanged_until_its_node_is_killed() {

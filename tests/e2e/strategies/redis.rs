@@ -106,7 +106,7 @@ fn invalid_keys_and_other_clusters_do_not_change_the_list() {
         redis.config()
     );
     let other = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
-    other.wait_for("a heartbeat", || (other.counter("t", "heartbeats") > 0).then_some(()));
+    other.wait_for("a renewal", || (other.counter("t", "heartbeats") > 0).then_some(()));
     let cluster = Cluster::start(&plugins, &redis.config(), 2);
     cluster.hosts[0].wait_health("t", "running", &["2 of 4 entries skipped: key \"nodes:default:hash@h\""]);
 }

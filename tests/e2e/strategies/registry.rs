@@ -6,7 +6,7 @@ use test_support::{now, wait_until};
 
 use crate::harness::host::{Host, Launch, Plugins};
 
-/// Seconds of an outage, after which a node without heartbeats would be down.
+/// Seconds of an outage, after which a node without renewals would be down.
 pub(super) const OUTAGE: u64 = 10;
 
 /// Server in which nodes meet.

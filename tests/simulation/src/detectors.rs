@@ -128,7 +128,7 @@ impl Detectors {
             planned_count: 0,
             random: fastrand::Rng::with_seed(seed),
         };
-        // Each node joins the earlier ones. The delays spread the heartbeats over their interval.
+        // Each node joins the earlier ones. The delays spread the ring messages over their interval.
         for new in 0..count {
             let name = NodeName::try_new(&format!("s{seed}@{new}")).unwrap_or_else(|error| panic!("{error}"));
             let detector = cluster.detector(&name);

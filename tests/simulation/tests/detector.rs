@@ -7,7 +7,7 @@ use cluster_core::Liveness;
 use simulation::{Detectors, Machine};
 
 const SEEDS: std::ops::Range<u64> = 0..5;
-/// Heartbeat interval, time-out and verification.
+/// Interval of the ring messages, time-out and verification.
 const DETECTION_MAX: Duration = ms(1_500);
 /// The same, and the grace period.
 const GRACE_MAX: Duration = ms(5_500);
@@ -76,7 +76,7 @@ fn a_broken_link_causes_no_conclusion() {
 #[test]
 fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_conclusion() {
     for mut cluster in clusters(&[2, 10]) {
-        // The waits move the faults through the heartbeat interval.
+        // The waits move the faults through the interval of the ring messages.
         for _ in 0..10 {
             cluster.set(0, Machine::Frozen);
             cluster.run_for(ms(3_000));
@@ -278,7 +278,7 @@ fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
         cluster.sent = 0;
         cluster.run_for(ms(10_000));
         assert!((0..size).all(|node| cluster.only_tcp(node).is_empty()));
-        assert_eq!(cluster.sent, 20 * size as u64, "only heartbeats");
+        assert_eq!(cluster.sent, 20 * size as u64, "only ring messages");
     }
 }
 

@@ -18,7 +18,7 @@ const fn ms(milliseconds: u64) -> Duration {
 fn guarded(seed: u64, size: usize, disconnect_after: Duration) -> Detectors {
     let mut cluster = Detectors::new(seed, size);
     cluster.guard(0..size, disconnect_after);
-    // This moves the fault through the interval of the heartbeats.
+    // This moves the fault through the interval of the ring messages.
     cluster.run_for(ms(seed * 53 % 500));
     cluster
 }

@@ -83,7 +83,7 @@ fn a_watcher_works_without_udp() {
 fn a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
     for mut cluster in clusters(100, |_, _| true) {
         cluster.run_for(ms(10_000));
-        // Each member sends two heartbeats per second. The watcher sends 32 pings, and receives their answers.
+        // Each member sends two ring messages per second. The watcher sends 32 pings, and receives their answers.
         assert_eq!(cluster.sent, 10 * (2 * 100 + 2 * 32));
         // Only the watcher still reaches the node.
         cluster.cut_off(1..2);

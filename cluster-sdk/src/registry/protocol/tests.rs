@@ -314,7 +314,7 @@ fn a_killed_node_is_down_and_a_stopped_node_is_removed() {
     let timeout = Duration::from_millis(shown.unwrap());
     world.stop(2, false);
     let took = world.until(World::all_up);
-    // The last heartbeat and the last list were each up to one interval earlier.
+    // The last renewal and the last list were each up to one interval earlier.
     assert!((took..=took + INTERVAL * 2).contains(&timeout), "{took:?} instead of {timeout:?}");
     // It stays a member.
     assert_eq!((world.events(EventKind::NodeDown), world.events(EventKind::NodeLeft)), (5, 3));
@@ -345,7 +345,7 @@ fn notifications_cause_lists() {
 }
 
 /// PostgreSQL 15 with `idle_session_timeout`, and Redis 7 with `timeout`, close connections between two
-/// heartbeats.
+/// renewals.
 #[test]
 fn only_the_second_failure_is_an_outage() {
     let now = start().instant;

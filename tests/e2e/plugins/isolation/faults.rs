@@ -17,8 +17,8 @@ const FAULTS: [(&str, &str); 17] = [
     ("double_free", "signal: 6 (SIGABRT)"),
     ("stack_overflow", "signal: "),
     ("oom", "signal: 6 (SIGABRT); its last output was \"memory allocation of 1048576 bytes failed\""),
-    ("spin", "no heartbeat within 2s"),
-    ("deadlock", "no heartbeat within 2s"),
+    ("spin", "no keep-alive within 2s"),
+    ("deadlock", "no keep-alive within 2s"),
     ("thread_leak", "starting a thread"),
     ("fd_leak", "opening a file"),
     ("exit", "ended with exit status: 0"),
@@ -172,13 +172,13 @@ fn a_stopped_process_is_replaced() {
                     opts.restart_delay = \"100ms\"\n\
                     opts.isolation.process.hang_after = \"5s\"\n";
     let host = start(sleeping);
-    // The first heartbeat comes before the report.
+    // The first keep-alive comes before the report.
     host.wait("the node of the topology", |view| view.state("s@10.1.0.1") == Some("up"));
     let stopped = *children(&host).iter().find(|pid| has_name(**pid, "cluster-host: sleeping")).unwrap();
     kill_process(Pid::from_raw(i32::try_from(stopped).unwrap()).unwrap(), Signal::STOP).unwrap();
     host.wait("the reason", |view| {
         let mut reasons = view.events.iter().filter_map(|event| event["reason"].as_str());
-        reasons.any(|reason| reason.contains("no heartbeat within 5s"))
+        reasons.any(|reason| reason.contains("no keep-alive within 5s"))
     });
     host.wait_for("another process", || {
         children(&host)
