@@ -118,7 +118,7 @@ impl Resolver {
 
     /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless, or an alias of one. Such
     /// a Service has one address of each family, and is the target of its own SRV records. A headless one has its pods
-    /// there. CoreDNS 1.8.4 shows the alias of an `ExternalName` only in answers with addresses.
+    /// there. `CoreDNS` 1.8.4 shows the alias of an `ExternalName` only in answers with addresses.
     pub(crate) async fn check_headless(&self, lookup: &Lookup) -> Result<(), LookupError> {
         let canonical = lookup.found.values().find_map(|records| records.canonical.as_ref());
         let Some(name) = canonical.or(lookup.name.as_ref()).filter(|name| is_service_name(name)) else {

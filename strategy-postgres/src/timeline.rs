@@ -102,7 +102,7 @@ impl Identity {
 impl History {
     pub(crate) fn has_newer(&self, primary: Primary) -> bool {
         let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let newest = primary.successor.or(known.map(|it| it.identity));
+        let newest = primary.successor.or_else(|| known.map(|it| it.identity));
         newest.zip(primary.identity).is_some_and(|(newest, identity)| newest.is_newer_than(identity))
     }
 
