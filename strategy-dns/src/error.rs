@@ -63,7 +63,7 @@ pub(crate) enum LookupError {
     /// The name is a Service of Kubernetes with a cluster IP.
     #[error("the Service {} is not headless: its name has a virtual address, and not those of its pods", .0.to_ascii())]
     NotHeadless(Name),
-    /// A domain of the search list answers each name with the same records.
+    /// Invented names in the same domain have the same records.
     #[error("{} has only the records of a wildcard", .0.to_ascii())]
     Wildcard(Name),
 }
@@ -92,7 +92,7 @@ impl ServerError {
 impl LookupError {
     /// Whether the server answered that there are no records. All other errors leave it open.
     pub(crate) fn is_answer(&self) -> bool {
-        matches!(self, Self::NoSuchName { found: None, .. })
+        matches!(self, Self::NoSuchName { found: None, .. } | Self::Wildcard(_))
     }
 
     /// Adds the record types of another error with the same cause. Returns whether it has the same cause.
@@ -124,7 +124,10 @@ impl LookupError {
                 "check the spelling; a headless Service has no name while no pod is ready, unless \
                  publishNotReadyAddresses is true",
             ),
-            Self::Wildcard(_) => reason.with_help("to use these records, write the complete name"),
+            Self::Wildcard(_) => reason.with_help(
+                "create records for this name; a wildcard is used only for a complete name that has had no records \
+                 of its own",
+            ),
             Self::NotHeadless(_) => reason.with_help(
                 "create a second Service with `clusterIP: None` and the same selector, and use its name",
             ),

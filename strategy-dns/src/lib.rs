@@ -34,6 +34,7 @@ mod schedule;
 mod search_list;
 mod selection;
 mod strategies;
+mod wildcard;
 
 pub use basename::{Basename, BasenameError};
 pub use domain::{Domain, DomainError};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, mem, time::Duration};
 
 use cluster_sdk::{Completeness, Context, Reason, Result, View, anyhow::Context as _};
 use futures_util::{StreamExt as _, stream};
-use hickory_resolver::proto::rr::{Name, RecordType};
+use hickory_resolver::proto::rr::RecordType;
 use tokio::time::Instant;
 use tracing::info;
 
@@ -14,7 +14,7 @@ use crate::{
     naming::Naming,
     options::CommonOptions,
     query::Query,
-    resolver::{CONCURRENT_LOOKUPS_MAX, Lookup, Resolver},
+    resolver::{CONCURRENT_LOOKUPS_MAX, InUse, Lookup, Resolver},
     resolver_config::ResolverConfig,
     schedule::Schedule,
     selection::Selection,
@@ -50,8 +50,7 @@ pub(crate) enum Coverage {
 /// State of one query that is kept between rounds.
 #[derive(Debug, Default)]
 struct History {
-    /// Absolute name that last had records.
-    name: Option<Name>,
+    in_use: InUse,
     selections: BTreeMap<RecordType, Selection>,
 }
 
@@ -142,11 +141,11 @@ impl Poller {
     async fn look_up(&self, resolver: &Resolver, query: &Query, history: &mut History) -> Lookup {
         let is_service = self.coverage == Coverage::Service;
         let candidates = resolver.search.candidates(query.domain.name(), is_service);
-        let mut lookup = resolver
-            .lookup(query.domain.name(), candidates, self.naming.types(), history.name.as_ref())
-            .await;
-        if lookup.name.is_some() && lookup.name != history.name {
-            *history = History { name: lookup.name.clone(), selections: BTreeMap::new() };
+        let before = history.in_use.name.clone();
+        let mut lookup =
+            resolver.lookup(query.domain.name(), candidates, self.naming.types(), &mut history.in_use).await;
+        if history.in_use.name != before {
+            history.selections.clear();
         }
         if is_service || lookup.name.as_ref().is_some_and(|name| resolver.search.is_in_cluster(name)) {
             match resolver.check_headless(&lookup).await {

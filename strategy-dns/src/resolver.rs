@@ -13,13 +13,11 @@ use crate::{
     error::{LookupError, ServerError},
     response::{ALIASES_MAX, Alias, Records, Response},
     search_list::{SearchList, is_service_name},
+    wildcard::{self, Origin},
 };
 
 /// Maximum number of names, or of targets of one name, that are looked up at the same time.
 pub(crate) const CONCURRENT_LOOKUPS_MAX: usize = 8;
-
-/// Label that no zone is expected to have.
-const INVENTED_LABEL: &str = "cluster-host-wildcard-test";
 
 /// Resolver for one lookup of all names.
 #[derive(Debug)]
@@ -48,6 +46,15 @@ pub(crate) struct Lookup {
     pub(crate) doubt: Option<LookupError>,
 }
 
+/// What earlier lookups of one name have found.
+#[derive(Debug, Default)]
+pub(crate) struct InUse {
+    /// Absolute name that last had records.
+    pub(crate) name: Option<Name>,
+    /// Last records that were not those of a wildcard.
+    own_records: Vec<RData>,
+}
+
 /// Final result of the queries for one absolute name and one type.
 enum QueryResult {
     Records(Records),
@@ -56,7 +63,8 @@ enum QueryResult {
 }
 
 impl Resolver {
-    /// Looks up the records of the first candidate that has any. A wildcard counts only for the name as it is `written`.
+    /// Looks up the records of the first candidate that has any. A wildcard counts only for the name as it is `written`,
+    /// and only until a name has had records of its own.
     ///
     /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is
     /// `in_use`, the name that had the records before: a later name belongs to other nodes. If no name has
@@ -66,23 +74,44 @@ impl Resolver {
         written: &Name,
         candidates: Vec<Name>,
         kinds: &[RecordType],
-        in_use: Option<&Name>,
+        in_use: &mut InUse,
     ) -> Lookup {
         let (mut failures, mut tried, mut wildcards) = (Vec::new(), Vec::new(), Vec::new());
         let (mut denied_by, mut exists) = (None, false);
         for candidate in candidates {
             let mut lookup = self.lookup_absolute(&candidate, kinds).await;
-            // A wildcard also answers for the name in use, as soon as its own records are deleted.
-            let may_be_wildcard =
-                !candidate.eq_ignore_root(written) && !self.search.is_in_cluster(&candidate);
-            if may_be_wildcard && self.is_wildcard(&lookup, kinds).await {
-                wildcards.push(LookupError::Wildcard(candidate.clone()));
-                if in_use == Some(&candidate) {
-                    return Lookup { found: no_records(kinds), skipped: wildcards, ..Lookup::default() };
+            let (is_written, is_in_use) =
+                (candidate.eq_ignore_root(written), in_use.name.as_ref() == Some(&candidate));
+            if lookup.name.is_some() {
+                let is_known = lookup.records().any(|record| in_use.own_records.contains(record));
+                let origin = if is_known || self.search.is_in_cluster(&candidate) {
+                    Origin::Own
+                } else {
+                    wildcard::origin(self, &candidate, &lookup, kinds).await
+                };
+                match origin {
+                    Origin::Wildcard if is_written && in_use.own_records.is_empty() => {
+                        lookup.doubt = Some(LookupError::Wildcard(candidate.clone()));
+                    }
+                    Origin::Wildcard => {
+                        wildcards.push(LookupError::Wildcard(candidate));
+                        if is_in_use {
+                            return Lookup {
+                                found: no_records(kinds),
+                                failures: wildcards,
+                                ..Lookup::default()
+                            };
+                        }
+                        continue;
+                    }
+                    // The next lookup repeats the test. For a written name it does not: some servers pass other
+                    // names to a server that never answers, and each lookup would wait for that.
+                    Origin::Unknown if !is_written => {}
+                    Origin::Unknown | Origin::Own => in_use.own_records = lookup.records().cloned().collect(),
                 }
-                continue;
+                in_use.name = Some(candidate.clone());
             }
-            if lookup.name.is_some() || in_use == Some(&candidate) {
+            if lookup.name.is_some() || is_in_use {
                 if lookup.name.is_none() && !lookup.has_failed() {
                     lookup.found = no_records(kinds);
                 }
@@ -99,21 +128,10 @@ impl Resolver {
             }
         }
         let found = no_records(if failures.is_empty() { kinds } else { &[] });
+        failures.extend(wildcards);
         let missing = denied_by.filter(|_| !exists);
         failures.extend(missing.map(|server| LookupError::NoSuchName { tried, server, found: None }));
-        Lookup { found, failures, skipped: wildcards, ..Lookup::default() }
-    }
-
-    /// Whether an invented name next to that of a lookup has the same records (RFC 4592).
-    async fn is_wildcard(&self, lookup: &Lookup, kinds: &[RecordType]) -> bool {
-        let Some(Ok(invented)) =
-            lookup.name.as_ref().map(|name| name.base_name().prepend_label(INVENTED_LABEL))
-        else {
-            return false;
-        };
-        let other = self.lookup_absolute(&invented, kinds).await;
-        let others: Vec<_> = other.found.values().flat_map(|records| &records.data).collect();
-        lookup.found.values().flat_map(|records| &records.data).all(|data| others.contains(&data))
+        Lookup { found, failures, ..Lookup::default() }
     }
 
     /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless, or an alias of one. Such
@@ -158,7 +176,7 @@ impl Resolver {
         }
     }
 
-    async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
+    pub(crate) async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
         let results = join_all(kinds.iter().map(|kind| self.query(name, *kind))).await;
         Lookup::new(name, kinds.iter().copied().zip(results).collect())
     }
@@ -232,6 +250,10 @@ impl Lookup {
             }
         }
         lookup
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = &RData> {
+        self.found.values().flat_map(|records| &records.data)
     }
 
     /// Whether an error leaves open which records the name has.

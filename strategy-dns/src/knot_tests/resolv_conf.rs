@@ -1,6 +1,10 @@
 //! Tests of the servers and the search list in `resolv.conf`.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::Path,
+    sync::atomic::{AtomicU8, Ordering},
+};
 
 use cluster_sdk::serde_json::{Value, json};
 use hickory_resolver::proto::{
@@ -124,12 +128,38 @@ fn a_wildcard_does_not_replace_the_name_in_use() {
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
     fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example\n", knot.port())).unwrap();
+    for query in ["api", "api.a.example", "api.a.example."] {
+        let topology = start(&file, query);
+        topology.wait_complete(&["app@127.0.0.2"]);
+        knot.change("a.example.", &["api 60 A"], &[]);
+        topology.wait_complete(&[]);
+        topology.wait_reason(&[], &["api.a.example. has only the records of a wildcard"]);
+        knot.change("a.example.", &[], &["api 60 A 127.0.0.2"]);
+        topology.wait_complete(&["app@127.0.0.2"]);
+    }
+}
+
+/// The weighted records of Amazon Route 53 answer in this way.
+#[test]
+fn a_wildcard_with_changing_answers_is_detected() {
+    let answers = AtomicU8::new(0);
+    let server = FakeServer::start(move |question, answer| {
+        if !question.queries[0].name().to_ascii().ends_with(".a.example.") {
+            fail(answer, ResponseCode::NXDomain);
+        } else if kind(question) == RecordType::A {
+            add_address(answer, answers.fetch_add(1, Ordering::Relaxed) % 3);
+        }
+    });
+    let scratch = tempfile::tempdir().unwrap();
+    let file = scratch.path().join("resolv.conf");
+    fs::write(
+        &file,
+        format!("nameserver {}\nsearch a.example\n", server.address().replace("127.0.0.1", "[127.0.0.1]")),
+    )
+    .unwrap();
     let topology = start(&file, "api");
-    topology.wait_complete(&["app@127.0.0.2"]);
-    knot.change("a.example.", &["api 60 A"], &[]);
     topology.wait_complete(&[]);
-    knot.change("a.example.", &[], &["api 60 A 127.0.0.3"]);
-    topology.wait_complete(&["app@127.0.0.3"]);
+    topology.wait_reason(&[], &["api.a.example. has only the records of a wildcard"]);
 }
 
 #[test]
