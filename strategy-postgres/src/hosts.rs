@@ -143,7 +143,10 @@ impl Hosts {
         let Age::Refused { newest } = self.age else { return Ok(()) };
         let (host, (cause, fix)) = (self.describe(primary.endpoint), self.successor(primary.endpoint));
         let seconds = OLDER_AFTER.as_secs();
-        let refusal = if primary.successor.is_some() {
+        let refusal = if primary.successor.is_some_and(|it| Some(it) == primary.identity) {
+            Reason::new(format!("other nodes use another copy than {host}, with the same timeline"))
+                .with_help("let this node reach the other host, and stop one of the two")
+        } else if primary.successor.is_some() {
             Reason::new(format!("{host} is a former primary: other nodes use timeline {newest}{cause}"))
                 .with_help(fix)
         } else {

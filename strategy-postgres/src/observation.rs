@@ -138,12 +138,12 @@ pub(crate) async fn examine(endpoint: Endpoint, connection: &Connection) -> Resu
     let shown = optional_row(connection, SUCCESSOR).await?.and_then(|row| row.try_get("timeline").ok());
     let successor = identity
         .zip(shown)
-        .and_then(|(own, timeline)| Some(Identity { timeline, ..own }).filter(|it| it.is_newer_than(own)));
+        .and_then(|(own, timeline)| Some(Identity { timeline, ..own }).filter(|it| !own.is_newer_than(*it)));
     Ok(State::Writable(Primary { endpoint, identity, started_at, successor }))
 }
 
-/// Shows at a former primary that this node uses a later timeline. Otherwise, a node that starts and reaches only the
-/// former primary could not detect the promotion.
+/// Shows at a primary that this node uses another copy, which has precedence. Otherwise, a node that reaches only
+/// this primary could not detect the other one.
 pub(crate) async fn show_successor(connection: &Connection, successor: Identity) -> Result<(), Error> {
     connection.query(SHOW_SUCCESSOR, &[(&successor.timeline, Type::INT8)]).await.map(drop)
 }

@@ -143,7 +143,8 @@ impl Monitor {
             async move {
                 let attempt = async {
                     let (observation, connection) = login.observe(endpoint, &server, connection).await;
-                    if let Some((connection, own)) = connection.as_ref().zip(self.own_if_newer(&observation))
+                    if let Some((connection, own)) =
+                        connection.as_ref().zip(self.own_if_preferred(&observation))
                         && let Err(error) = show_successor(connection, own).await
                     {
                         tracing::debug!(%server, %error, "cannot show the timeline at a former primary");
@@ -160,10 +161,10 @@ impl Monitor {
         join_all(attempts).await.into_iter().flatten().collect()
     }
 
-    /// Returns the identity of the host in use, if it is the successor of an observed primary.
-    fn own_if_newer(&self, other: &Observation) -> Option<Identity> {
+    /// Returns the identity of the host in use, if it is a copy of an observed primary and has precedence.
+    fn own_if_preferred(&self, other: &Observation) -> Option<Identity> {
         let (own, other) = (self.survey.borrow().observations.get(&self.own)?.primary()?, other.primary()?);
-        own.identity.filter(|_| own.is_newer_than(other))
+        own.identity.filter(|_| own.supersedes(other))
     }
 
     /// Returns the addresses to observe. After a failure, they are the previous ones.

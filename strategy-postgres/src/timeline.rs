@@ -34,7 +34,8 @@ pub(crate) struct Primary {
     pub(crate) identity: Option<Identity>,
     /// Start of the server, in microseconds. Two hosts with the same start are two ways to one server.
     pub(crate) started_at: Option<SystemTime>,
-    /// Later timeline that other nodes use, according to their sessions at this server.
+    /// Timeline of another copy that other nodes use, according to their sessions at this server. It is later, or
+    /// the same.
     pub(crate) successor: Option<Identity>,
 }
 
@@ -53,7 +54,7 @@ pub(crate) struct History(Arc<Mutex<Option<Newest>>>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Age {
     Newest,
-    /// The server is older than this timeline, which may still return.
+    /// Other nodes use another copy with this timeline. Or the server is older than it, and it may still return.
     Refused {
         newest: i64,
     },
@@ -88,6 +89,13 @@ impl Primary {
                 && (self.started_at, self.identity) == (other.started_at, other.identity))
     }
 
+    /// Whether all nodes that reach both copies of one database use this one, in each order of `url`.
+    pub(crate) fn supersedes(self, other: Self) -> bool {
+        let is_earlier = self.started_at.zip(other.started_at).is_some_and(|(own, other)| own < other);
+        self.is_newer_than(other)
+            || (self.identity.is_some() && self.identity == other.identity && is_earlier)
+    }
+
     pub(crate) fn is_newer_than(self, other: Self) -> bool {
         self.identity.zip(other.identity).is_some_and(|(own, other)| own.is_newer_than(other))
     }
@@ -102,8 +110,8 @@ impl Identity {
 impl History {
     pub(crate) fn has_newer(&self, primary: Primary) -> bool {
         let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let newest = primary.successor.or_else(|| known.map(|it| it.identity));
-        newest.zip(primary.identity).is_some_and(|(newest, identity)| newest.is_newer_than(identity))
+        primary.successor.is_some()
+            || known.zip(primary.identity).is_some_and(|(known, own)| known.identity.is_newer_than(own))
     }
 
     /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so
@@ -122,7 +130,8 @@ impl History {
         let Some(identity) = primary.identity else { return Age::Newest };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(identity) = primary.successor {
-            *known = Some(Newest { identity, missed_since: None });
+            *known = Some(Newest { identity, missed_since: Some(now) });
+            return Age::Refused { newest: identity.timeline };
         }
         let Some(Newest { identity: Identity { timeline: newest, .. }, missed_since }) =
             known.as_mut().filter(|it| it.identity.is_newer_than(identity))

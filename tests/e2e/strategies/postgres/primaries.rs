@@ -128,6 +128,32 @@ fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
     cluster.assert_no_loss();
 }
 
+#[test]
+#[ignore = "make test-all"]
+fn a_node_that_reaches_one_of_two_promoted_standbys_refuses_it_while_others_use_the_first() {
+    let ((mut old, first, _), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
+    let second = old.standby();
+    old.stop();
+    first.run("SELECT pg_promote()");
+    second.run("SELECT pg_promote()");
+    let url =
+        format!("postgres://app@127.0.0.1:{},127.0.0.1:{}/postgres?sslmode=disable", second.port, first.port);
+    let config = config(&url, "500ms");
+    let cluster = Cluster::start(&plugins, &config, 2);
+    let shown =
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host uses timeline 2'";
+    cluster.hosts[0].wait_for("the sessions at the other copy", || (second.run(shown) == "2").then_some(()));
+    first.run("ALTER ROLE app NOLOGIN");
+    let late = start(&plugins, &config, "n3@127.0.0.1");
+    late.wait_health("t", "degraded", &["other nodes use another copy than"]);
+    assert!(!second.has_table("cluster_nodes"), "a node has written to the other copy");
+
+    drop(first);
+    late.wait_for("the entries at the remaining copy", || {
+        (second.has_table("cluster_nodes") && living(&second) == "3").then_some(())
+    });
+}
+
 /// Two poolers in front of one server look the same.
 #[test]
 #[ignore = "make test-all"]
