@@ -282,6 +282,10 @@ impl DaemonState {
 fn check_health(topology: &Topology) -> Check {
     let reason = topology.status.reason.as_ref();
     let health = topology.status.health;
+    if let (Health::Running, Some(note)) = (health, reason) {
+        let fix = note.help().unwrap_or("the topology works; if this is intended, nothing is to be done");
+        return Check::warn("health", format!("the daemon reports {health}: {}", note.message()), fix);
+    }
     if matches!(health, Health::Running | Health::Starting) {
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         return Check::pass("health", format!("the daemon reports {health}{reason}"));
