@@ -200,7 +200,9 @@ fn a_referral_is_an_error() {
 fn supports_servers_without_edns() {
     let fake_server = FakeServer::start(|question, answer| match (&question.edns, kind(question)) {
         (Some(_), _) => fail(answer, ResponseCode::FormErr),
-        (None, RecordType::A) => add_address(answer, 1),
+        (None, RecordType::A) if question.queries[0].name().to_ascii() == "api.example." => {
+            add_address(answer, 1)
+        }
         (None, _) => {}
     });
     let topology = start(&fake_server.address());

@@ -21,7 +21,7 @@ fn waits_until_the_ttl_expires() {
     with_ttl.wait_complete(&["app@127.0.0.2"]);
     without_ttl.wait_complete(&["app@127.0.0.2"]);
     wait_for_queries(&without_ttl_server, 20);
-    assert_eq!(with_ttl_server.queries(), 1);
+    assert_eq!(with_ttl_server.queries(), 2, "the name, and the test for a wildcard");
     // Each round sends one query. libcluster has a second timer, which would be visible here.
     without_ttl
         .0
