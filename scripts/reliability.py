@@ -22,7 +22,6 @@ def main():
         "faults": faults(read("faults/*.json", "make faults")),
         "sim": simulations(read("sim/*.json", "make sim")),
         "fuzz": fuzzing(read("fuzz.json", "make fuzz")[0]),
-        "planted": planted_bugs(),
     }
     marked = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
     PAGE.write_text(marked.sub(lambda match: f"{match[1]}\n{sections[match[2]]}\n\n{match[3]}", PAGE.read_text()))
@@ -69,14 +68,6 @@ def fuzzing(results):
         for result in results
     ]
     return table(["Decoder", "Seconds", "Inputs", "Code edges reached", "MiB", "Result"], rows)
-
-
-def planted_bugs():
-    rows = []
-    for path in sorted(Path("tests/planted").glob("*.patch")):
-        bug, command = path.read_text().splitlines()[:2]
-        rows.append([f"`{path.stem}`", bug, f"`{command.removeprefix('Found by: ')}`"])
-    return table(["Name", "Bug", "Command that fails"], rows)
 
 
 def table(titles, rows):

@@ -1,12 +1,12 @@
-//! Faults in a cluster of three machines with `authenticated_gossip`. A fault of one machine affects the
-//! third one.
+//! Faults in a cluster of three machines with `authenticated_gossip` and the failure detector. A fault of one
+//! machine affects the third one.
 
 use std::path::Path;
 
 use rustix::process::Signal;
 use test_support::{now, write_file};
 
-use super::{DEGRADED, Effect, check_losses, kill, sustain, wait_health_event, within};
+use super::{Effect, check_losses, kill, sustain, within};
 use crate::harness::{
     host::{Host, Launch},
     lab::{Lab, run, tool},
@@ -16,6 +16,9 @@ use crate::harness::{
 const INTERVAL_S: u64 = 5;
 /// Default of `heartbeat_timeout`.
 const TIMEOUT_S: u64 = 30;
+/// Times in which the failure detector reports a dead machine and a frozen daemon, according to the guide.
+const DEAD_S: u64 = 2;
+const FROZEN_S: u64 = 6;
 const DOWN: &str = "`node_down` at the other nodes";
 
 #[test]
@@ -48,7 +51,7 @@ fn a_partition_removes_no_member() {
     run(3, |lab| {
         let hosts = start(lab, &[]);
         lab.partition();
-        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        let shown_after = within(DEAD_S, || wait_down(lab, &hosts));
         hosts[2].wait("the other side to be down", |view| view.up().len() == 1);
         lab.heal();
         let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
@@ -71,7 +74,7 @@ fn a_frozen_daemon_reports_no_living_member_as_down() {
         let hosts = start(lab, &[]);
         let began = now();
         hosts[2].signal(Signal::STOP);
-        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        let shown_after = within(FROZEN_S, || wait_down(lab, &hosts));
         sustain(began, 60);
         hosts[2].signal(Signal::CONT);
         let recovered_after = within(INTERVAL_S + 1, || wait_recovery(lab, &hosts));
@@ -93,7 +96,7 @@ fn a_killed_daemon_returns_with_its_members_and_events() {
     run(3, |lab| {
         let mut hosts = start(lab, &[]);
         let before = kill(&hosts[2]);
-        let shown_after = within(TIMEOUT_S, || wait_down(lab, &hosts));
+        let shown_after = within(DEAD_S, || wait_down(lab, &hosts));
         let recovered_after = within(1, || {
             hosts[2].restart_with_state();
             wait_recovery(lab, &hosts);
@@ -114,13 +117,13 @@ fn a_killed_daemon_returns_with_its_members_and_events() {
 
 #[test]
 #[ignore = "make faults"]
-fn a_node_returns_after_its_clock_was_ahead() {
+fn a_clock_that_jumps_forward_changes_no_member() {
     run(3, |lab| check_clock_jump(lab, "+1h", "forward"));
 }
 
 #[test]
 #[ignore = "make faults"]
-fn a_node_returns_after_its_clock_was_behind() {
+fn a_clock_that_jumps_back_changes_no_member() {
     run(3, |lab| check_clock_jump(lab, "-1h", "back"));
 }
 
@@ -140,24 +143,16 @@ fn check_clock_jump(lab: &Lab, offset: &str, direction: &str) {
     let hosts = start(lab, &faketime);
     assert!(!hosts[2].log().contains("LD_PRELOAD"), "libfaketime is missing; `make faults` installs it");
     write_file(clock, offset);
-    let shown_after = within(INTERVAL_S, || {
-        hosts.iter().for_each(|host| wait_health_event(host, "degraded", "clock"));
-    });
-    wait_down(lab, &hosts);
-    hosts[2].wait("the other nodes to be down", |view| view.up().len() == 1);
-    assert_eq!(hosts[2].log().matches("its clock differs").count(), 1, "a problem is logged once");
+    sustain(now(), TIMEOUT_S + 2 * INTERVAL_S);
     write_file(clock, "+0");
-    let up_after = within(10, || hosts.iter().for_each(|host| host.wait_up(&lab.nodes(lab.all()))));
-    let recovered_after = up_after + within(TIMEOUT_S, || wait_recovery(lab, &hosts));
-    check_downs(&hosts, [1, 1, 2]);
+    let recovered_after = within(0, || wait_recovery(lab, &hosts));
+    sustain(now(), 2 * INTERVAL_S);
+    check_downs(&hosts, [0, 0, 0]);
     Effect {
         fault: &format!("Clock jumps {direction}"),
-        injected: &format!(
-            "With `authenticated_gossip`, one of three clocks jumps {direction} by an hour, and is corrected when its \
-             node is `down`."
-        ),
-        shown: Some((DEGRADED, shown_after)),
-        lost: &format!("no member; the node was `down` until {:.1} s after the correction", up_after.as_secs_f64()),
+        injected: &format!("One of three clocks jumps {direction} by an hour, and is corrected after 40 s."),
+        shown: None,
+        lost: "nothing",
         recovered_after,
     }
     .save(&format!("clock-{direction}"));
@@ -168,7 +163,7 @@ fn start(lab: &Lab, wrapper: &[&str]) -> [Host; 3] {
     let hosts = [1, 2, 3].map(|machine| {
         let config = format!(
             "[node]\nname = \"{}\"\n[topologies.t]\nstrategy = \"authenticated_gossip\"\nconnect = \"none\"\n\
-             config = {{ secret = \"a long random string\" }}\n",
+             config = {{ secret = \"a long random string\" }}\n[failure_detector]\nsecret = \"another long string\"\n",
             lab.node(machine)
         );
         let mut starter = lab.starter(machine);
@@ -178,6 +173,14 @@ fn start(lab: &Lab, wrapper: &[&str]) -> [Host; 3] {
         Host::start(Launch { config, plugins: lab.plugins().to_owned(), starter, ..Launch::default() })
     });
     wait_recovery(lab, &hosts);
+    for (own, host) in lab.all().zip(&hosts) {
+        for other in lab.all().filter(|other| *other != own) {
+            let member = || host.try_get(&format!("/v1/members/{}", lab.node(other))).ok();
+            host.wait_for("an answer to the failure detector", || {
+                member().filter(|it| it["failure_detector"] == "alive")
+            });
+        }
+    }
     hosts
 }
 
