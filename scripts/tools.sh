@@ -1,4 +1,4 @@
-# Tools and permissions that tests need. scripts/test.sh and scripts/setup/tests.sh include this file.
+# Tools and permissions that tests need. scripts/with-tools.sh and scripts/setup/tests.sh include this file.
 
 # Debian packages that are unpacked here are available to the tests, but are not installed.
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
@@ -6,7 +6,7 @@ export PATH=$PATH:/usr/sbin:/sbin:$tools/usr/bin:$tools/usr/sbin:$tools/bin:$too
 libraries=lib/$(uname -m)-linux-gnu
 export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$tools/usr/$libraries:$tools/$libraries
 
-# The names that `#[ignore = "needs …"]` can list, each with its Debian packages.
+# The needs of tests, each with its Debian packages.
 declare -A packages=(
     [curl]=curl [elixir]=elixir [erlang]='erlang-base erlang-crypto erlang-ssl' [ip]=iproute2 [jq]=jq [knotd]=knot
     [make]=make [minisign]=minisign [nft]=nftables [openssl]=openssl [python3]=python3

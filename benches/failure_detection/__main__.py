@@ -151,7 +151,7 @@ def check_tools(options, step_names):
     if has_clusters and options.setups != ["serf"]:
         fixes[options.program] = "run `make plugins`, or set --program"
     if "beam" in step_names:
-        fixes |= {"mix": "install the package elixir", options.bundle: "run `make build`, or set --bundle"}
+        fixes |= {"mix": "install the package elixir", options.bundle: "run `make elixir`, or set --bundle"}
     for program, fix in fixes.items():
         if not shutil.which(program):
             sys.exit(f"error: cannot find {program}; {fix}")

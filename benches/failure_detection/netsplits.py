@@ -245,7 +245,6 @@ def main():
     for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
         print(table(records, key, labels))
     failed = sum(bool(record["problems"]) for record in records)
-    # scripts/test.sh reads this line.
     print(f"test result: {'FAILED' if failed else 'ok'}. {len(records) - failed} passed; {failed} failed")
     return 1 if failed else 0
 

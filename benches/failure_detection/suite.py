@@ -25,7 +25,6 @@ def test(options):
     outcomes = [outcome for group in groups for outcome in run_all(options, group, print_outcome)]
     if not outcomes:
         sys.exit("error: none of these cases has one of these set-ups; remove --setups")
-    # scripts/test.sh reads this line.
     summary = "ok" if all(outcomes) else "FAILED"
     print(f"test result: {summary}. {outcomes.count(True)} passed; {outcomes.count(False)} failed")
     return all(outcomes)

@@ -210,12 +210,6 @@ File.mkdir!(scratch)
 System.put_env("TMPDIR", scratch)
 System.at_exit(fn _ -> File.rm_rf(scratch) end)
 
-# `scripts/test.sh` reads the result in the format of Rust tests.
-ExUnit.after_suite(fn %{total: total, failures: failures, excluded: excluded} ->
-  result = if failures == 0, do: "ok", else: "FAILED"
-  IO.puts("test result: #{result}. #{total - failures - excluded} passed; #{failures} failed")
-end)
-
 # `make test-real` includes the tests that need Gleam or PostgreSQL, and `make test-long` those that need
 # rebar3.
 ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3])

@@ -95,7 +95,7 @@ async fn sends_json_with_its_media_type() {
 
 #[test]
 #[ignore = "needs root"]
-fn rejects_the_default_socket_of_another_user() {
+fn as_root_rejects_the_default_socket_of_another_user() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("api.sock");
     let _listener = UnixListener::bind(&path).unwrap();

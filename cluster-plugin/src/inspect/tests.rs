@@ -231,7 +231,7 @@ fn rejects_files_that_other_users_can_write_to() {
 
 #[test]
 #[ignore = "needs root"]
-fn rejects_files_and_directories_of_other_users() {
+fn as_root_rejects_files_and_directories_of_other_users() {
     let directory = protected_directory();
     let path = directory.path().join("x.so");
     write(&path, &plugin());

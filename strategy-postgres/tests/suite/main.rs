@@ -63,7 +63,7 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
@@ -87,7 +87,7 @@ fn notifications_report_new_nodes_and_those_that_leave() {
 
 /// PgBouncer in transaction mode delivers no notifications.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn changes_are_found_behind_pgbouncer() {
     let server = Postgres::start();
     let pgbouncer = PgBouncer::start(&server);
@@ -104,7 +104,7 @@ fn changes_are_found_behind_pgbouncer() {
 
 /// Another node sees each deletion as silence, which the next renewal ends.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_table_is_created_again() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "table": "ops.nodes" });
@@ -124,7 +124,7 @@ fn the_table_is_created_again() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_missing_right_is_reported() {
     let server = Postgres::start();
     server.run("CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
@@ -134,7 +134,7 @@ fn a_missing_right_is_reported() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn certificates_and_passwords_are_verified() {
     let mut server = Postgres::start();
     let (authority, files) = (Authority::generate(), tempfile::tempdir().unwrap());
@@ -190,7 +190,7 @@ fn certificates_and_passwords_are_verified() {
 
 /// A cookie of `mix phx.gen.secret` has 64 characters, one more than a channel of PostgreSQL 15.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_long_channel_name_can_be_in_a_file() {
     let (server, name) = (Postgres::start(), "c".repeat(64));
     let file = server.write("channel", &name);
@@ -203,7 +203,7 @@ fn a_long_channel_name_can_be_in_a_file() {
 
 /// Only the time ends such an entry: no row changes.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
     let server = Postgres::start();
     let config = cluster_sdk::serde_json::from_value(json!({ "url": server.url() })).unwrap();
@@ -227,7 +227,7 @@ fn the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
 
 /// `psql` is a node with `libcluster_postgres`: it notifies unquoted, and listens quoted.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "channel_name": "My_Cookie" });
@@ -243,7 +243,7 @@ fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
 
 /// The second host is used while the first one refuses connections, does not answer, or is read-only.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn another_host_takes_over() {
     let (mut first, second) = (Postgres::start(), Postgres::start());
     let hosts = format!(
@@ -265,7 +265,7 @@ fn another_host_takes_over() {
 /// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks
 /// them.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn an_expired_entry_is_found_when_it_is_renewed() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
@@ -287,7 +287,7 @@ fn an_expired_entry_is_found_when_it_is_renewed() {
 
 /// No other node is left that could mark the entry as expired.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_daemon_without_a_node_detects_that_the_last_entry_expires() {
     let server = Postgres::start();
     let _a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": NEVER }));
@@ -303,7 +303,7 @@ fn a_daemon_without_a_node_detects_that_the_last_entry_expires() {
 
 /// Otherwise, each attempt would occupy another connection of the server until the lock ends.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_query_that_waits_for_a_lock_is_cancelled() {
     let server = Postgres::start();
     let host = start("a@h", json!({ "url": server.url(), "heartbeat_interval": "500ms" }));
@@ -321,7 +321,7 @@ fn a_query_that_waits_for_a_lock_is_cancelled() {
 /// Four times the clients cause four times the load.
 #[test]
 #[ignore = "make soak"]
-fn load_grows_with_the_number_of_clients() {
+fn soak_load_grows_with_the_number_of_clients() {
     let load = [50, 200].map(|clients| {
         let server = Postgres::start();
         let config = json!({ "url": server.url() });

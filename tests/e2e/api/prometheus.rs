@@ -36,7 +36,7 @@ fn promtool(arguments: &[&str], input: &str) -> Output {
 
 /// `promtool` accepts the names, types and descriptions of all metrics.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn prometheus_accepts_the_metrics() {
     let lan = Lan::new();
     let (port, line) = probes();
@@ -51,7 +51,7 @@ fn prometheus_accepts_the_metrics() {
 
 /// `cluster-host.test.yml` has the expected alerts for sample data.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn alert_rules_are_valid_and_pass_their_tests() {
     for arguments in
         [["check", "rules", "cluster-host.rules.yml"], ["test", "rules", "cluster-host.test.yml"]]
@@ -63,7 +63,7 @@ fn alert_rules_are_valid_and_pass_their_tests() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn prometheus_accepts_all_expressions_of_the_dashboard() {
     let text = fs::read_to_string(deploy("grafana/cluster-host.json")).unwrap();
     let mut found = Vec::new();
@@ -175,7 +175,7 @@ impl Prometheus {
 /// No alert fires while three daemons see the same members. When one is killed, `ClusterHostDown` fires, and
 /// each other daemon reports the member that is down.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn an_alert_fires_when_a_daemon_is_killed() {
     let lan = Lan::new();
     let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
@@ -242,7 +242,7 @@ fn discovery(api: u16, probes: u16) -> String {
 /// Prometheus reads its targets from one daemon, so it scrapes new members, and no members that left. When
 /// this daemon is killed, Prometheus keeps the last targets, and `ClusterHostDown` fires.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn scrapes_the_targets_that_a_daemon_lists() {
     let lan = Lan::new();
     let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";

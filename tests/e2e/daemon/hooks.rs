@@ -239,7 +239,7 @@ fn a_broken_hook_delays_no_other_hook() {
 /// 16,384.
 #[test]
 #[ignore = "make soak"]
-fn broken_hooks_cost_no_memory() {
+fn soak_broken_hooks_cost_no_memory() {
     let memory = run_with_broken_hooks(100);
     let kib = slope(&memory);
     assert!(kib < 10.0, "{kib} KiB more in each round: {memory:?}");

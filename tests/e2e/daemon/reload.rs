@@ -458,7 +458,7 @@ fn no_node_goes_down_in_ten_reloads() {
 
 #[test]
 #[ignore = "make soak"]
-fn reloads_leave_nothing_behind() {
+fn soak_reloads_leave_nothing_behind() {
     let usage = reload_repeatedly(200);
     for (samples, (what, growth_max)) in
         usage.iter().zip([("KiB of memory", 10.0), ("descriptors", 0.05), ("threads", 0.05)])

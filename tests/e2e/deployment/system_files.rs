@@ -53,7 +53,7 @@ fn completions_work_in_bash() {
 
 /// fish completes commands, options and their values.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn completions_work_in_fish() {
     let directory = private_directory();
     let script = script(directory.path(), "fish");
@@ -71,7 +71,7 @@ fn completions_work_in_fish() {
 
 /// zsh loads the script as the completion of `cluster-host`.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn completions_work_in_zsh() {
     let directory = private_directory();
     fs::rename(script(directory.path(), "zsh"), directory.path().join("_cluster-host")).unwrap();
@@ -88,7 +88,7 @@ fn completions_work_in_zsh() {
 /// `systemd-analyze` finds no error in the unit, and its exposure is below the limit that the documentation
 /// names.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_unit_is_valid_and_well_protected() {
     let text = fs::read_to_string(root().join(UNIT)).unwrap();
     assert!(text.contains("ExecStart=/usr/bin/cluster-host run "), "{text}");

@@ -84,7 +84,7 @@ fn commands_print_what_the_pages_show() {
 
 /// Like `commands_print_what_the_pages_show`, for pages that need Cargo, Prometheus or systemd.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn commands_of_pages_with_rare_tools_print_what_the_pages_show() {
     run_pages(pages().into_iter().filter(Page::needs_rare_tools).collect());
 }

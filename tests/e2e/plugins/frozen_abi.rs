@@ -98,7 +98,7 @@ fn a_plugin_from_before_the_freeze_is_refused() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_rust_plugin_from_the_commit_of_the_freeze_works() {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("frozen");
     fs::create_dir_all(&directory).unwrap();

@@ -325,7 +325,7 @@ mod lab {
     /// set for a process namespace).
     #[test]
     #[ignore = "needs namespaces, root"]
-    fn loads_plugins_if_memory_files_are_not_executable() {
+    fn as_root_loads_plugins_if_memory_files_are_not_executable() {
         let fixture = Fixture::with(&[FAULTY]);
         fixture.configure("lock = \"plugins.lock\"", "");
         fixture.lock(&[]);

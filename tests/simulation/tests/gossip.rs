@@ -35,7 +35,7 @@ fn a_cluster_replaces_its_secret_by_two_reloads() {
 
 #[test]
 #[ignore = "make sim"]
-fn a_cluster_of_50_replaces_its_secret_by_two_reloads() {
+fn sim_a_cluster_of_50_replaces_its_secret_by_two_reloads() {
     replace_secret(50);
 }
 
@@ -88,7 +88,7 @@ fn an_invented_node_causes_few_answers() {
 
 #[test]
 #[ignore = "make sim"]
-fn an_invented_node_causes_few_answers_of_500_daemons() {
+fn sim_an_invented_node_causes_few_answers_of_500_daemons() {
     check_answers_to_an_invented_node(500);
 }
 
@@ -135,7 +135,7 @@ fn datagrams_per_second(hosts: usize) -> f64 {
 
 #[test]
 #[ignore = "make sim"]
-fn the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
+fn sim_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
     let (few, many) = (datagrams_per_second(100), datagrams_per_second(1_000));
     println!("{few} datagrams a second with 100 nodes, {many} with 1000");
     assert!(many <= 2.0 * few, "{many} datagrams with 1000 nodes, {few} with 100");
@@ -144,7 +144,7 @@ fn the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
 /// With 200 nodes, heartbeats are half as frequent, and the time-out is twice as long.
 #[test]
 #[ignore = "make sim"]
-fn a_crash_is_noticed_within_the_time_out_of_the_cluster() {
+fn sim_a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     let mut cluster = Cluster::new(1, 200, Options::default());
     cluster.run_until(seconds(2), Cluster::agrees);
     cluster.run_for(seconds(10));
@@ -267,6 +267,7 @@ fn a_virtual_machine_is_restored_from_a_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn a_laptop_sleeps_for_a_night() {
     for options in [Options::default(), authenticated("s")] {
         let mut cluster = Cluster::new(1, 3, options);
@@ -314,6 +315,7 @@ fn two_nodes_use_one_name() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn the_network_is_split_for_two_hours() {
     let mut cluster = Cluster::new(1, 6, authenticated("s"));
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -413,6 +415,7 @@ fn a_partition_heals_within_a_second_with_the_failure_detector() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn clocks_differ_by_days() {
     let list = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
     [list, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().for_each(set_clocks);
@@ -439,6 +442,7 @@ fn set_clocks(options: Options) {
 
 /// Departed addresses receive at most eight datagrams of each heartbeat.
 #[test]
+#[ignore = "make test-long"]
 fn a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
     let mut cluster = Cluster::new(1, 10, seeded(false));
     cluster.run_until(seconds(1), Cluster::agrees);

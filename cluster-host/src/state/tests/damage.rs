@@ -34,6 +34,7 @@ fn files(directory: &Path, extension: &str) -> Vec<std::ffi::OsString> {
 /// The journal is cut at each byte, as if the machine had stopped during a write. Only an incomplete first
 /// line starts a new epoch: it was on disk before the snapshot.
 #[test]
+#[ignore = "make test-long"]
 fn continues_after_an_incomplete_line() {
     let whole = tempfile::tempdir().unwrap();
     let epoch = write_history(whole.path(), REVISION);
@@ -65,6 +66,7 @@ fn continues_after_an_incomplete_line() {
 /// One bit is changed at a time. Either nothing is lost, or a new epoch starts. No event of a known epoch
 /// ever changes.
 #[test]
+#[ignore = "make test-long"]
 fn detects_each_changed_bit() {
     let whole = tempfile::tempdir().unwrap();
     let epoch = write_history(whole.path(), REVISION);

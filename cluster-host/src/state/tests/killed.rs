@@ -228,7 +228,7 @@ fn no_event_is_lost_in_fifty_kills() {
 
 #[test]
 #[ignore = "make soak"]
-fn no_event_is_lost_in_ten_thousand_kills() {
+fn soak_no_event_is_lost_in_ten_thousand_kills() {
     kill_again_and_again(10_000);
 }
 

@@ -136,7 +136,7 @@ fn disconnect_closes_one_connection_and_stop_closes_all() {
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "needs root, net_admin"]
-fn a_silent_node_is_disconnected_after_dead_after() {
+fn as_root_a_silent_node_is_disconnected_after_dead_after() {
     /// A socket filter with only this instruction drops all packets.
     const RETURN: u16 = 0x06;
     let service = Service::start();

@@ -40,7 +40,7 @@ fn opens_only_the_locked_content() {
 
 #[test]
 #[ignore = "make soak"]
-fn opens_only_the_locked_content_while_the_file_changes() {
+fn soak_opens_only_the_locked_content_while_the_file_changes() {
     let fixture = Fixture::new();
     let (registry, one) = locked_registry(&fixture);
     let plugin_file = registry.files()[0].result.as_ref().unwrap();

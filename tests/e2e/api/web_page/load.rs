@@ -34,7 +34,7 @@ fn nodes(from: usize, to: usize, changes: usize) -> Value {
 /// With 1,000 members and 100 events a second, the page shows the current state, and its number of elements
 /// does not grow. The speed is printed, but not checked.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_thousand_members() {
     lab::run(0, |_| {
         let scratch = private_directory();

@@ -14,7 +14,7 @@ const VISITS: usize = 9;
 /// Prints the time until the first paint of the page, and that of an almost empty page in the same browser.
 /// The times are not checked, because they depend on the machine.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn measures_the_time_until_the_first_paint() {
     lab::run(0, |_| {
         let plugins = Plugins::with(&[]);

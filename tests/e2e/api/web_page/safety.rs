@@ -57,7 +57,7 @@ fn members() -> Value {
 /// HTML in names, attributes and reasons is shown as text and never executed. In both themes, all text has
 /// enough contrast. All interactive elements have a label.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn shows_html_of_other_nodes_as_text() {
     lab::run(0, |_| {
         let scratch = private_directory();

@@ -12,7 +12,7 @@ fn replacing_four_nodes_one_by_one_disconnects_no_other() {
 
 #[test]
 #[ignore = "make soak"]
-fn replacing_twelve_nodes_one_by_one_disconnects_no_other() {
+fn soak_replacing_twelve_nodes_one_by_one_disconnects_no_other() {
     replace_all(12);
 }
 

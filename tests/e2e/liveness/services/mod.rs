@@ -140,13 +140,13 @@ fn check_states_of_services(plugin: &str, topology: &str) {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn up_means_that_the_application_works_with_gossip() {
     check_states_of_services(GOSSIP, &gossip());
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn up_means_that_the_application_works_with_postgres() {
     let database = Postgres::start();
     check_states_of_services(
@@ -156,7 +156,7 @@ fn up_means_that_the_application_works_with_postgres() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn up_means_that_the_application_works_with_dns() {
     let records = [1, 2, 3, 4].map(|number| format!("app 60 A 127.0.0.{number}")).join("\n");
     let knot = Knot::start(&[("example.", &records)]);
@@ -169,7 +169,7 @@ fn up_means_that_the_application_works_with_dns() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_example_programs_follow_the_members_through_idle_times_and_restarts() {
     let (plugins, port) = (Plugins::with(&[GOSSIP]), free_port());
     let [_first, _, _, mut observer] = start_daemons(&plugins, &gossip(), port);

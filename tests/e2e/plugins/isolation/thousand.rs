@@ -37,7 +37,7 @@ const GROWTH_KIB_MAX: f64 = 4.0;
 /// restarted as often as its limit allows, and other topologies are not affected.
 #[test]
 #[ignore = "make soak"]
-fn a_thousand_faults_leave_nothing_behind() {
+fn soak_a_thousand_faults_leave_nothing_behind() {
     let alone = start(&broken("one", "error", "", "restart = \"temporary\""));
     alone.wait_for("the topology to stop", || (alone.topology("one")["health"] == "stopped").then_some(()));
     alone.wait_for("the end of its process", || (children(&alone).len() == 1).then_some(()));

@@ -37,6 +37,6 @@ fn three_machines_tolerate_packet_loss() {
 
 #[test]
 #[ignore = "make soak"]
-fn fifty_machines_tolerate_packet_loss() {
+fn soak_fifty_machines_tolerate_packet_loss() {
     run(50, |lab| check_with_loss(lab, "heartbeat_interval = \"1s\"\nheartbeat_timeout = \"15s\"", 15));
 }

@@ -51,7 +51,7 @@ fn three_machines_detect_joins_and_leaves() {
 
 #[test]
 #[ignore = "make soak"]
-fn fifty_machines_detect_joins_and_leaves() {
+fn soak_fifty_machines_detect_joins_and_leaves() {
     run(50, |lab| check_joins_and_leaves(lab, &MANY));
 }
 

@@ -47,6 +47,6 @@ fn three_machines_recover_from_a_partition() {
 
 #[test]
 #[ignore = "make soak"]
-fn fifty_machines_recover_from_a_partition() {
+fn soak_fifty_machines_recover_from_a_partition() {
     run(50, |lab| partition_and_heal(lab, "heartbeat_interval = \"2s\"\nheartbeat_timeout = \"15s\""));
 }

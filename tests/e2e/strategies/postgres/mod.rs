@@ -56,25 +56,25 @@ fn postgres_outage(fail: fn(&mut Postgres), reason: &str) {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_stopped_database_changes_no_member() {
     postgres_outage(Store::stop, "Connection refused");
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_frozen_database_changes_no_member() {
     postgres_outage(Store::freeze, "did not answer within 5 s");
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_killed_database_changes_no_member() {
     postgres_outage(Store::kill, "Connection refused");
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn outages_of_a_minute_change_no_member() {
     long_outages(Postgres::start, POSTGRES);
 }
@@ -82,7 +82,7 @@ fn outages_of_a_minute_change_no_member() {
 /// The interval is so long that only notifications can be the cause. The cluster grows from two nodes to
 /// five, and shrinks again.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn starts_and_stops_are_noticed_immediately() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = config(&server.url(), "60s");
@@ -117,7 +117,7 @@ fn starts_and_stops_are_noticed_immediately() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_killed_node_is_down_and_returns() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let mut cluster = Cluster::start(&plugins, &server.config(), 3);
@@ -136,7 +136,7 @@ fn a_killed_node_is_down_and_returns() {
 
 /// The others miss the node, but the node loses no member.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_node_that_loses_only_the_database_returns_with_it() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run("CREATE ROLE lone LOGIN SUPERUSER");
@@ -161,7 +161,7 @@ fn a_node_that_loses_only_the_database_returns_with_it() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
     let server = Postgres::start();
     let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 5);
@@ -182,7 +182,7 @@ fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn discover_creates_no_table() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = format!("{{ url = {:?} }}", server.url());
@@ -194,7 +194,7 @@ fn discover_creates_no_table() {
 
 /// With the table and the rights of the page, the strategy needs no others.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_page_has_the_table_and_its_rights() {
     let server = Postgres::start();
     let page =
@@ -210,7 +210,7 @@ fn the_page_has_the_table_and_its_rights() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_lost_node_is_connected_again_only_if_it_still_runs() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let (config, names) = (config(&server.url(), "2s"), ["a@127.0.0.1", "b@127.0.0.1"]);

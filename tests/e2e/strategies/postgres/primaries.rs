@@ -50,7 +50,7 @@ fn living(server: &Postgres) -> String {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn all_nodes_use_the_later_timeline_and_report_the_former_primary() {
     let ((mut old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     let mut cluster = Cluster::start(&plugins, &config, 2);
@@ -84,7 +84,7 @@ fn all_nodes_use_the_later_timeline_and_report_the_former_primary() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
     let ((old, mut new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.run("SELECT pg_promote()");
@@ -110,7 +110,7 @@ fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
     let ((old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.run("SELECT pg_promote()");
@@ -129,7 +129,7 @@ fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_node_that_reaches_one_of_two_promoted_standbys_refuses_it_while_others_use_the_first() {
     let ((mut old, first, _), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     let second = old.standby();
@@ -156,7 +156,7 @@ fn a_node_that_reaches_one_of_two_promoted_standbys_refuses_it_while_others_use_
 
 /// Two poolers in front of one server look the same.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn two_names_of_one_server_are_one_primary() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let url = format!("host=127.0.0.1,localhost port={} user=postgres sslmode=disable", server.port);
@@ -174,7 +174,7 @@ fn two_names_of_one_server_are_one_primary() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn each_address_of_a_name_is_a_candidate() {
     let ((old, new), plugins) = (start_servers_with_one_port(), Plugins::with(&[POSTGRES]));
     let (directory, port) = (private_directory(), old.port);
@@ -188,7 +188,7 @@ fn each_address_of_a_name_is_a_candidate() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_connected_node_follows_a_name_to_the_promoted_host() {
     let ((old, new), plugins) = (start_servers_with_one_port(), Plugins::with(&[POSTGRES]));
     let directory = private_directory();
@@ -207,7 +207,7 @@ fn a_connected_node_follows_a_name_to_the_promoted_host() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_read_only_host_shows_the_later_timeline_to_a_starting_node() {
     let ((_old, mut new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.run("SELECT pg_promote()");
@@ -225,7 +225,7 @@ fn a_read_only_host_shows_the_later_timeline_to_a_starting_node() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_host_that_cannot_be_compared_is_named_until_it_answers() {
     let ((_old, mut new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.stop();
@@ -239,7 +239,7 @@ fn a_host_that_cannot_be_compared_is_named_until_it_answers() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn plain_text_to_another_host_is_shown_and_logged_once() {
     let ((_old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     let host = start(&plugins, &config.replace("?sslmode=disable", "?sslmode=prefer"), "n1@h");

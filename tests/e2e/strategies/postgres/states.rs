@@ -7,7 +7,7 @@ use super::{
 use crate::harness::host::{POSTGRES, Plugins, outcome};
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_later_of_two_processes_with_one_name_is_the_member() {
     let server = Postgres::start();
     two_processes_with_one_name(&config(&server.url(), "2s"), POSTGRES);
@@ -15,7 +15,7 @@ fn the_later_of_two_processes_with_one_name_is_the_member() {
 
 /// A clock that was set back makes the incarnation of the next start smaller.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_node_returns_when_the_entry_of_a_later_start_ends() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &server.config(), 1);
@@ -34,7 +34,7 @@ fn a_node_returns_when_the_entry_of_a_later_start_ends() {
 
 /// Each role has other settings. All nodes see each other start and crash.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn settings_of_the_server_and_of_roles_change_nothing() {
     let roles: [&[&str]; 5] = [
         // The text of a time has the abbreviation IST, which PostgreSQL reads as the time of Israel.
@@ -68,7 +68,7 @@ fn settings_of_the_server_and_of_roles_change_nothing() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn invalid_rows_are_skipped() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &server.config(), 2);
@@ -97,7 +97,7 @@ fn invalid_rows_are_skipped() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_read_only_database_costs_a_daemon_without_a_node_no_member() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let (cluster, observer) =
@@ -120,7 +120,7 @@ fn a_read_only_database_costs_a_daemon_without_a_node_no_member() {
 
 /// The primary accepts connections and never answers. Its standby is promoted.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_failover_from_a_frozen_primary_changes_no_member() {
     let (primary, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let standby = primary.standby();
@@ -136,7 +136,7 @@ fn a_failover_from_a_frozen_primary_changes_no_member() {
 
 /// Supabase grants all rights on new tables of `public` to the role of anonymous visitors.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn default_privileges_allow_no_role_to_write() {
     let server = Postgres::start();
     server.run(r#"CREATE ROLE "Anon"; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO "Anon", PUBLIC"#);
@@ -148,7 +148,7 @@ fn default_privileges_allow_no_role_to_write() {
 }
 
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run(
@@ -182,7 +182,7 @@ fn the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
 
 /// A tool for migrations may also change the order of the columns.
 #[test]
-#[ignore = "make test-all"]
+#[ignore = "make test-long"]
 fn a_newer_layout_does_not_stop_the_strategy() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let mut cluster = Cluster::start(&plugins, &server.config(), 2);

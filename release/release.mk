@@ -1,0 +1,55 @@
+# Packages of a release, and their tests. "Releasing" in CONTRIBUTING.md has the steps.
+
+.PHONY: dist
+dist: setup-dist ## Add the release packages of one platform to dist/. Options: ARCH (x86_64 or aarch64), PROFILE, PLUGINS
+	release/dist.sh
+
+.PHONY: setup-dist
+setup-dist: ## Install the tools of `make dist`. On Linux, it needs Debian or Ubuntu, and root or sudo
+	scripts/setup/cargo.sh auditable cyclonedx
+ifeq ($(shell uname),Linux)
+	scripts/setup/cargo.sh deb
+	scripts/setup/tests.sh linker
+	scripts/setup/cross.sh
+endif
+
+.PHONY: dist-check
+dist-check: setup-dist ## Check that two builds of the release packages are identical
+	release/dist-check.sh
+
+.PHONY: hex
+hex: ## Build the package for Hex in dist/hex/, which downloads the archives of dist/SHA256SUMS. Needs Hex
+	scripts/elixir-package.sh dist/hex --checksums dist/SHA256SUMS
+	cd dist/hex; mix hex.build
+
+# Creates the package of each crate, in the order of publication, without compiling it.
+.PHONY: publishable
+publishable: ## Check that all crates can be published
+	$(CARGO) publish --workspace --dry-run --no-verify --allow-dirty
+
+.PHONY: release-check
+release-check: ## Check the versions, the address and the changelog. Options: TAG, REPOSITORY
+	release/release-check.sh "$(TAG)" "$(REPOSITORY)"
+
+.PHONY: test-dist
+test-dist: setup-test-dist test-dist-files test-dist-elixir test-dist-crates ## Test the packages in dist/. Needs root or sudo, and micromamba
+
+.PHONY: setup-test-dist
+setup-test-dist: setup-real
+	scripts/setup/tests.sh dist
+
+.PHONY: test-dist-files
+test-dist-files:
+	lintian --fail-on error dist/*.deb
+	$(WITH) -- release/dist-test.sh
+
+.PHONY: test-dist-elixir
+test-dist-elixir:
+	mkdir -p "$(TARGET)/dist-test"
+	tar --extract --strip-components=1 --directory "$(TARGET)/dist-test" --file dist/cluster-host-bundle-*-$$(uname -m)-linux.tar.gz
+	$(WITH) namespaces ip erlang elixir -- \
+	    scripts/elixir-tests.sh "$(TARGET)/dist-test/elixir" "$(TARGET)/dist-test/cluster-host" --exclude dynamic
+
+.PHONY: test-dist-crates
+test-dist-crates:
+	release/check-crates.py

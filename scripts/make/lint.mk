@@ -1,0 +1,60 @@
+# Checks that run no test, and generated files.
+
+.PHONY: fmt
+fmt: ## Check the format of the code
+	$(CARGO) fmt --all --check
+
+.PHONY: wording
+wording: ## Check all files for banned words, and the guide for long sentences
+	scripts/wording.py
+
+.PHONY: clippy
+clippy: ## Check the code with Clippy, including the benchmarks
+	$(CARGO) clippy --workspace --all-targets -- --deny warnings
+	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
+
+# Zig compiles the C code of dependencies. Another compiler would invalidate the results in the usual directory.
+.PHONY: clippy-macos
+clippy-macos: ## Check the programs and plugins with Clippy for macOS. Needs micromamba or rustup
+	scripts/setup/cross.sh
+	PATH=$$(realpath "$(TARGET)/cross/bin"):$$PATH cargo-zigbuild clippy --locked --target aarch64-apple-darwin \
+	    --target-dir "$(TARGET)/macos" --package 'cluster-*' --package 'strategy-*' -- --deny warnings
+
+.PHONY: doc
+doc: ## Build the Rust documentation
+	RUSTDOCFLAGS=--deny=warnings $(CARGO) doc --no-deps
+
+.PHONY: setup-deny
+setup-deny:
+	scripts/setup/cargo.sh deny
+
+.PHONY: deny
+deny: setup-deny ## Check the licences and sources of dependencies, and forbidden crates
+	$(CARGO) deny check bans licenses sources
+
+.PHONY: advisories
+advisories: setup-deny ## Check dependencies for known vulnerabilities. Downloads the advisory database
+	$(CARGO) deny check advisories
+
+# The feature `host` is for cluster-host itself, and not part of the promise in docs/internals/abi.md.
+.PHONY: semver
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev "$$(scripts/frozen-commit.sh)" --release-type minor --only-explicit-features
+semver: ## Check that plugins written for the frozen SDK still compile
+	scripts/setup/cargo.sh semver-checks
+	$(SEMVER_CHECKS) --package cluster-core --features serde
+	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
+
+.PHONY: oldest-rust
+oldest-rust: RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+oldest-rust: ## Check the code with the compiler of `rust-version`. Needs rustup
+	rustup toolchain install $(RUST) --profile minimal --no-self-update
+	rustup run $(RUST) cargo check --locked --workspace --all-targets
+
+.PHONY: workflows
+workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micromamba
+	scripts/setup/tests.sh workflows
+	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint
+
+.PHONY: reference
+reference: ## Generate docs/reference/configuration.md
+	UPDATE_EXPECT=1 $(CARGO) test --test e2e -- guide::reference::

@@ -1,0 +1,39 @@
+# Long runs that search for faults. docs/reference/reliability.md has their results.
+
+.PHONY: sim
+sim: export PROPTEST_CASES ?= 1000
+sim: ## Simulate large clusters, and 1,000 clusters with random faults
+	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
+
+.PHONY: sim-random
+sim-random: export PROPTEST_CASES ?= 300
+sim-random: ## Simulate 300 clusters with random faults
+	$(CARGO) test --profile sim --package simulation --test random -- --ignored
+
+.PHONY: fuzz
+fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
+	scripts/setup/tests.sh fuzz
+	scripts/fuzz.py
+
+.PHONY: faults
+faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
+	scripts/setup/tests.sh faults
+	rm -rf "$(TARGET)/reliability/faults"
+	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability::
+
+.PHONY: reliability
+reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md
+	scripts/reliability.py
+
+.PHONY: soak
+soak: export PROPTEST_RNG_SEED := $(shell echo $$SRANDOM)
+soak: export PROPTEST_CASES ?= 5000
+soak: debug setup-test-all ## Run random tests with a new seed and many cases, and long load tests
+	@echo "PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
+	$(RUST_TESTS)
+	$(MAKE) soak-loads
+
+.PHONY: soak-loads
+soak-loads: RUST_TEST_THREADS = 1
+soak-loads:
+	$(WITH) namespaces erlang ip nft -- $(RUST_TESTS) --ignored soak_

@@ -1,0 +1,135 @@
+# Sets of tests. `make test` runs the Rust tests without #[ignore], and the smoke tests. The name of a test with #[ignore]
+# decides its set: see "Choose the set of a new test" in CONTRIBUTING.md.
+
+# Parts of the names of the smoke tests, by the tools that they need. They are the main promises, with real processes.
+SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of_a_service forms_one_cluster_with_libcluster
+SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
+SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
+SMOKE_ELIXIR := test/cluster_host_test.exs
+# The same for `make test-real`.
+REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_
+# `make test-long` runs all other tests, so each test is in a set.
+NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) as_root_ soak_ sim_ reliability::
+
+# Most tests wait for processes and networks, so more tests than cores run at the same time.
+export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
+# Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
+export PROPTEST_RNG_SEED ?= 1
+# By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
+export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
+
+REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx))
+REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
+BUNDLE := $(TARGET)/debug/cluster-host-bundle
+# NEED... -- COMMAND...: runs a command if this machine has the tools.
+WITH := scripts/with-tools.sh
+# Runs Rust tests. The arguments of libtest follow.
+RUST_TESTS = $(CARGO) $(if $(shell command -v cargo-nextest),nextest run --test-threads $(RUST_TEST_THREADS),test --tests) --no-fail-fast --
+
+# Builds the tests, and the programs, plugins and examples that they run. With `--package`, many dependencies would have
+# other features, and Cargo would compile them again.
+.PHONY: debug
+debug:
+	$(CARGO) test --no-run
+
+.PHONY: setup-tests
+setup-tests: ## Unpack the missing tools of `make test` below target/
+	scripts/setup/tests.sh
+
+.PHONY: setup-test-all
+setup-test-all: setup-tests ## Install the Debian packages that `make test-all` needs
+	scripts/setup/tests.sh all
+
+.PHONY: setup-real
+setup-real: setup-tests
+	scripts/setup/tests.sh real
+
+# Steps of `make test`.
+
+.PHONY: test-unmarked
+test-unmarked: debug
+	$(RUST_TESTS)
+
+.PHONY: test-demo
+test-demo: debug
+	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
+
+.PHONY: test-smoke
+test-smoke: debug setup-tests
+	$(WITH) knotd -- $(RUST_TESTS) --ignored $(SMOKE_DNS)
+	$(WITH) erlang -- $(RUST_TESTS) --ignored $(SMOKE_ERLANG)
+	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(SMOKE_NETWORK)
+	$(WITH) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(SMOKE_ELIXIR)
+
+.PHONY: test-long
+test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks ec2 publishable ## Run variations, long waits, and tests that need servers or a browser
+
+.PHONY: test-marked
+test-marked: RUST_TEST_THREADS = 6
+test-marked: debug
+	$(WITH) namespaces curl elixir erlang ip jq knotd make minisign nft openssl python3 -- \
+	    $(RUST_TESTS) --ignored $(addprefix --skip ,$(NOT_LONG))
+	$(WITH) namespaces root net_admin -- $(RUST_TESTS) --ignored as_root_
+
+.PHONY: test-doc
+test-doc:
+	$(CARGO) test --doc --no-fail-fast --quiet
+
+.PHONY: test-elixir
+test-elixir: MIX_TEST_OPTIONS ?= --include rebar3
+test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on the PATH. Options: MIX_TEST_OPTIONS
+	$(WITH) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(MIX_TEST_OPTIONS)
+
+# Each version of Elixir formats code in its own way, so this is not a part of `make lint`.
+.PHONY: elixir-format
+elixir-format:
+	$(WITH) erlang elixir -- env --chdir elixir mix format --check-formatted
+
+.PHONY: test-networks
+test-networks: debug ## Test the failure detector and gossip under faults of real networks. Options: CASES
+	$(WITH) namespaces ip nft python3 faketime -- python3 -B benches/failure_detection --test \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(if $(CASES),--cases $(CASES))
+
+# The plugin has its own Cargo workspace, so the other checks do not include it.
+.PHONY: ec2
+ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
+	source scripts/tools.sh; \
+	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
+	MOTO_SERVER=$$(scripts/setup/moto.sh); \
+	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
+	CARGO_TARGET_DIR=$$(realpath "$(TARGET)")/ec2; \
+	cd strategy-ec2; \
+	$(CARGO) fmt --check; \
+	$(CARGO) clippy --locked --all-targets -- --deny warnings; \
+	$(CARGO) test --locked; \
+	export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=a AWS_EC2_METADATA_DISABLED=true; \
+	plugin=$$CARGO_TARGET_DIR/debug/deps/libstrategy_ec2.so; \
+	options="name = 'a@{ip}', regions = ['eu-west-1'], endpoint = 'http://127.0.0.1:1'"; \
+	"$$CLUSTER_HOST" plugins test "$$plugin" ec2 --config "{ $$options, auto_scaling_groups = ['a'] }"; \
+	"$$CLUSTER_HOST" plugins test "$$plugin" ecs --config "{ $$options, cluster = 'a', service = 'a' }"; \
+	$(CARGO) deny check --allow license-not-encountered bans licenses sources
+
+.PHONY: test-real
+test-real: test-servers test-elixir-real test-netsplits workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+
+# The servers run in namespaces, where they reach no network, and end with the tests.
+.PHONY: test-servers
+test-servers: RUST_TEST_THREADS = 4
+test-servers: debug setup-real
+	$(CARGO) fetch --locked
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
+
+.PHONY: test-elixir-real
+test-elixir-real: debug setup-real
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
+	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
+
+.PHONY: test-netsplits
+test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay
+test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
+	PATH=$(REAL_BEAM):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+
+.PHONY: test-portable
+test-portable: ## Run the tests that need no Linux, such as on macOS
+	$(CARGO) test --locked --no-fail-fast --lib --test strategies --package cluster-host-bundle \
+	    $(addprefix --package ,cluster-core cluster-client cluster-datagram cluster-detector cluster-plugin strategy-gossip)
