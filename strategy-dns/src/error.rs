@@ -125,8 +125,8 @@ impl LookupError {
                  publishNotReadyAddresses is true",
             ),
             Self::Wildcard(_) => reason.with_help(
-                "create records for this name; a wildcard is used only for a complete name that has had no records \
-                 of its own",
+                "give this name a record that the wildcard lacks; a wildcard is used only for a complete name that has \
+                 had no records of its own",
             ),
             Self::NotHeadless(_) => reason.with_help(
                 "create a second Service with `clusterIP: None` and the same selector, and use its name",

@@ -13,7 +13,7 @@ use crate::{
     error::{LookupError, ServerError},
     response::{ALIASES_MAX, Alias, Records, Response},
     search_list::{SearchList, is_service_name},
-    wildcard::{self, Origin},
+    wildcard::{Origin, Wildcard, invented_names},
 };
 
 /// Maximum number of names, or of targets of one name, that are looked up at the same time.
@@ -53,6 +53,7 @@ pub(crate) struct InUse {
     pub(crate) name: Option<Name>,
     /// Last records that were not those of a wildcard.
     own_records: Vec<RData>,
+    wildcard: Wildcard,
 }
 
 /// Final result of the queries for one absolute name and one type.
@@ -87,7 +88,7 @@ impl Resolver {
                 let origin = if is_known || self.search.is_in_cluster(&candidate) {
                     Origin::Own
                 } else {
-                    wildcard::origin(self, &candidate, &lookup, kinds).await
+                    self.origin(&candidate, &lookup, kinds, &mut in_use.wildcard).await
                 };
                 match origin {
                     Origin::Wildcard if is_written && in_use.own_records.is_empty() => {
@@ -134,6 +135,30 @@ impl Resolver {
         Lookup { found, failures, ..Lookup::default() }
     }
 
+    /// Tests whether invented names next to `name` have all of its records. Without a wildcard, that takes one lookup.
+    async fn origin(
+        &self,
+        name: &Name,
+        lookup: &Lookup,
+        kinds: &[RecordType],
+        wildcard: &mut Wildcard,
+    ) -> Origin {
+        for invented in invented_names(name) {
+            let other = self.lookup_absolute(&invented, kinds).await;
+            if other.name.is_none() && !other.has_failed() {
+                break;
+            }
+            other.records().for_each(|record| wildcard.remember(record));
+            if lookup.records().all(|record| wildcard.has(record)) {
+                return Origin::Wildcard;
+            }
+            if other.has_failed() {
+                return Origin::Unknown;
+            }
+        }
+        Origin::Own
+    }
+
     /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless, or an alias of one. Such
     /// a Service has one address of each family, and is the target of its own SRV records. A headless one has its pods
     /// there. `CoreDNS` 1.8.4 shows the alias of an `ExternalName` only in answers with addresses.
@@ -176,7 +201,7 @@ impl Resolver {
         }
     }
 
-    pub(crate) async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
+    async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
         let results = join_all(kinds.iter().map(|kind| self.query(name, *kind))).await;
         Lookup::new(name, kinds.iter().copied().zip(results).collect())
     }
@@ -252,7 +277,7 @@ impl Lookup {
         lookup
     }
 
-    pub(crate) fn records(&self) -> impl Iterator<Item = &RData> {
+    fn records(&self) -> impl Iterator<Item = &RData> {
         self.found.values().flat_map(|records| &records.data)
     }
 

@@ -1,13 +1,19 @@
 //! Test for a wildcard (RFC 4592). A wildcard answers for each name that does not exist, and so for the name of
 //! the nodes as soon as its records are deleted.
 
-use hickory_resolver::proto::rr::{Name, RecordType};
+use std::collections::VecDeque;
 
-use crate::resolver::{Lookup, Resolver};
+use hickory_resolver::proto::rr::{Name, RData};
 
 /// Maximum number of invented names in one test. A load balancer answers each name with some of its addresses.
-/// With one of four addresses in each answer, one test in 10,000 misses an address.
 const INVENTED_NAMES_MAX: usize = 32;
+/// Maximum number of remembered records.
+const RECORDS_MAX: usize = 256;
+
+/// Records that invented names have had, the oldest first. With them, neither chance nor an error hides a wildcard
+/// that was found before.
+#[derive(Debug, Default)]
+pub(crate) struct Wildcard(VecDeque<RData>);
 
 /// Where the records of a name come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,31 +24,23 @@ pub(crate) enum Origin {
     Unknown,
 }
 
-/// Tests whether invented names next to `name` have all of its records. Without a wildcard, that takes one lookup.
-pub(crate) async fn origin(
-    resolver: &Resolver,
-    name: &Name,
-    lookup: &Lookup,
-    kinds: &[RecordType],
-) -> Origin {
-    let mut unmatched: Vec<_> = lookup.records().collect();
-    // The names differ, because a cache would repeat its answer.
-    for number in 0..INVENTED_NAMES_MAX {
-        let Ok(invented) = name.base_name().prepend_label(format!("cluster-host-wildcard-test-{number}"))
-        else {
-            break;
-        };
-        let other = resolver.lookup_absolute(&invented, kinds).await;
-        unmatched.retain(|record| other.records().all(|it| it != *record));
-        if unmatched.is_empty() {
-            return Origin::Wildcard;
-        }
-        if other.has_failed() {
-            return Origin::Unknown;
-        }
-        if other.name.is_none() {
-            break;
+/// Returns names next to `name` that no zone is expected to have. They differ, because a cache would repeat its answer.
+pub(crate) fn invented_names(name: &Name) -> impl Iterator<Item = Name> {
+    (0..INVENTED_NAMES_MAX).map_while(|number| {
+        name.base_name().prepend_label(format!("cluster-host-wildcard-test-{number}")).ok()
+    })
+}
+
+impl Wildcard {
+    pub(crate) fn has(&self, record: &RData) -> bool {
+        self.0.contains(record)
+    }
+
+    pub(crate) fn remember(&mut self, record: &RData) {
+        self.0.retain(|known| known != record);
+        self.0.push_back(record.clone());
+        if self.0.len() > RECORDS_MAX {
+            self.0.pop_front();
         }
     }
-    Origin::Own
 }

@@ -3,7 +3,10 @@
 use std::{
     fs,
     path::Path,
-    sync::atomic::{AtomicU8, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU8, Ordering},
+    },
 };
 
 use cluster_sdk::serde_json::{Value, json};
@@ -137,6 +140,27 @@ fn a_wildcard_does_not_replace_the_name_in_use() {
         knot.change("a.example.", &[], &["api 60 A 127.0.0.2"]);
         topology.wait_complete(&["app@127.0.0.2"]);
     }
+}
+
+#[test]
+fn a_known_wildcard_is_detected_while_invented_names_fail() {
+    let is_deleted = Arc::new(AtomicBool::new(false));
+    let deleted = Arc::clone(&is_deleted);
+    let server = FakeServer::start(move |question, answer| {
+        let is_invented = question.queries[0].name().to_ascii() != "api.example.";
+        match (is_invented, deleted.load(Ordering::Relaxed)) {
+            (true, true) => fail(answer, ResponseCode::ServFail),
+            _ if kind(question) != RecordType::A => {}
+            (false, false) => add_address(answer, 2),
+            _ => add_address(answer, 9),
+        }
+    });
+    let topology =
+        Topology::start::<Dns>(&server.address(), json!({ "query": "api.example", "node_basename": "app" }));
+    topology.wait_complete(&["app@10.0.0.2"]);
+    is_deleted.store(true, Ordering::Relaxed);
+    topology.wait_complete(&[]);
+    topology.wait_reason(&[], &["api.example. has only the records of a wildcard"]);
 }
 
 /// The weighted records of Amazon Route 53 answer in this way.
