@@ -63,7 +63,7 @@ test: test-unmarked test-demo test-smoke ## Run the tests for each commit
 lint: fmt wording clippy doc deny ## Check the format, the wording, Clippy, rustdoc and licences
 
 .PHONY: test-all
-test-all: test lint test-long test-real sim ## Run all of these, with long tests, real servers and simulations
+test-all: test lint test-long test-real sim ## Run test and lint, then long tests, real servers and simulations
 
 .PHONY: clean
 clean: ## Remove all build results

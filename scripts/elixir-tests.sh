@@ -10,5 +10,5 @@ export GUIDE_SOURCE
 
 "$GUIDE_SOURCE/scripts/elixir-package.sh" "$1" "$2"
 cd "$1"
-mix compile --warnings-as-errors
+mix compile ${MIX_COMPILE_OPTIONS:+"$MIX_COMPILE_OPTIONS"}
 exec "$GUIDE_SOURCE/scripts/isolated.sh" mix test "${@:3}"

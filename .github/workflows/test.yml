@@ -66,4 +66,4 @@ jobs:
           elixir-version: ${{ matrix.elixir }}
           rebar3-version: ${{ matrix.rebar3 }}
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make test-elixir STRICT=1 MIX_TEST_OPTIONS="--include rebar3 ${{ matrix.options }}"
+      - run: make test-elixir MIX_TEST_OPTIONS="--include rebar3 ${{ matrix.options }}"

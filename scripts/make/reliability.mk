@@ -31,6 +31,7 @@ soak: export PROPTEST_CASES ?= 5000
 soak: debug setup-test-all ## Run random tests with a new seed and many cases, and long load tests
 	@echo "PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
 	$(RUST_TESTS)
+	$(RUST_TESTS) --ignored random:: the_rules_hold_in_a_few_clusters
 	$(MAKE) soak-loads
 
 .PHONY: soak-loads

@@ -21,8 +21,9 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
-# NEED... -- COMMAND...: runs a command if this machine has the tools.
+# NEED... -- COMMAND...: runs a command that needs tools. If one is missing, the first fails, and the second skips.
 WITH := scripts/with-tools.sh
+IF_POSSIBLE := $(WITH) $(if $(filter 1,$(STRICT)),,--or-skip)
 # Runs Rust tests. The arguments of libtest follow.
 RUST_TESTS = $(CARGO) $(if $(shell command -v cargo-nextest),nextest run --test-threads $(RUST_TEST_THREADS),test --tests) --no-fail-fast --
 
@@ -55,28 +56,37 @@ test-demo: debug
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 .PHONY: test-smoke
-test-smoke: debug setup-tests
-	$(WITH) knotd -- $(RUST_TESTS) --ignored $(SMOKE_DNS)
-	$(WITH) erlang -- $(RUST_TESTS) --ignored $(SMOKE_ERLANG)
-	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(SMOKE_NETWORK)
-	$(WITH) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(SMOKE_ELIXIR)
+test-smoke: smoke-dns smoke-erlang smoke-network smoke-elixir
+
+.PHONY: smoke-dns smoke-erlang smoke-network smoke-elixir
+smoke-dns: debug setup-tests
+	$(IF_POSSIBLE) knotd -- $(RUST_TESTS) --ignored $(SMOKE_DNS)
+smoke-erlang: debug setup-tests
+	$(IF_POSSIBLE) erlang -- $(RUST_TESTS) --ignored $(SMOKE_ERLANG)
+smoke-network: debug setup-tests
+	$(IF_POSSIBLE) namespaces ip nft -- $(RUST_TESTS) --ignored $(SMOKE_NETWORK)
+smoke-elixir: debug setup-tests
+	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(SMOKE_ELIXIR)
 
 .PHONY: test-long
-test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks ec2 publishable ## Run variations, long waits, and tests that need servers or a browser
+test-long: MIX_TEST_OPTIONS = --include rebar3
+test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks ec2 publishable test-as-root ## Run variations, long waits, and tests that need servers or a browser
 
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
 test-marked: debug
 	$(WITH) namespaces curl elixir erlang ip jq knotd make minisign nft openssl python3 -- \
 	    $(RUST_TESTS) --ignored $(addprefix --skip ,$(NOT_LONG))
-	$(WITH) namespaces root net_admin -- $(RUST_TESTS) --ignored as_root_
+
+.PHONY: test-as-root
+test-as-root: debug
+	$(IF_POSSIBLE) namespaces root net_admin -- $(RUST_TESTS) --ignored as_root_
 
 .PHONY: test-doc
 test-doc:
 	$(CARGO) test --doc --no-fail-fast --quiet
 
 .PHONY: test-elixir
-test-elixir: MIX_TEST_OPTIONS ?= --include rebar3
 test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on the PATH. Options: MIX_TEST_OPTIONS
 	$(WITH) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(MIX_TEST_OPTIONS)
 
@@ -120,6 +130,7 @@ test-servers: debug setup-real
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
 
 .PHONY: test-elixir-real
+test-elixir-real: export MIX_COMPILE_OPTIONS = --warnings-as-errors
 test-elixir-real: debug setup-real
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
 	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real

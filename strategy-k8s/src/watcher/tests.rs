@@ -661,6 +661,7 @@ fn reports_everything_after_a_refused_report() {
 
 /// Three pods are replaced at a time.
 #[test]
+#[ignore = "make test-long"]
 fn a_rolling_update_reports_each_change_once() {
     simulate(async || {
         let server = ApiServer::new();

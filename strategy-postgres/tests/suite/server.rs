@@ -214,6 +214,6 @@ fn program(name: &str) -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let programs = versions.map(|version| version.path().join("bin").join(name));
     programs.filter(|program| program.exists()).max().unwrap_or_else(|| {
-        panic!("{name} is missing (package postgresql); `make test` installs what can be installed")
+        panic!("{name} is missing (package postgresql); install it with `make setup-test-all`")
     })
 }

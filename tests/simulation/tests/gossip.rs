@@ -93,6 +93,7 @@ fn sim_an_invented_node_causes_few_answers_of_500_daemons() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn real_nodes_join_although_one_machine_invents_names() {
     let mut cluster = Cluster::new(1, 5, Options::default());
     cluster.run_until(seconds(1), Cluster::agrees);
@@ -332,6 +333,7 @@ fn seeded(detects: bool) -> Options {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn nodes_join_from_one_seed_and_stay_together_after_its_end() {
     for detects in [false, true] {
         let mut cluster = Cluster::new(1, 12, seeded(detects));
@@ -380,6 +382,7 @@ fn one_link_is_broken() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     let mut cluster = Cluster::new(1, 20, Options { detects: true, ..Options::default() });
     let heartbeats_per_minute = |cluster: &mut Cluster| {
@@ -403,6 +406,7 @@ fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn a_partition_heals_within_a_second_with_the_failure_detector() {
     for connects in [false, true] {
         let mut cluster = Cluster::new(1, 10, Options { detects: true, connects, ..authenticated("s") });

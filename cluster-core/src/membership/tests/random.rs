@@ -185,6 +185,7 @@ proptest! {
     /// The rules hold after any operations. The events after any cursor lead to the final snapshot. When the
     /// connectors work again, all reported nodes are connected. There is no endless sequence of timeouts.
     #[test]
+    #[ignore = "make test-long"]
     fn the_rules_hold_after_any_operations(
         script in vec(op(), 1..60).prop_map(Script),
         pick in any::<proptest::sample::Index>()
@@ -227,6 +228,7 @@ proptest! {
 
     /// The connections of `TCP` end with the daemon, so its members are not compared.
     #[test]
+    #[ignore = "make test-long"]
     fn a_restart_changes_no_member_with_persistent_connections(
         script in vec(op(), 1..60).prop_map(Script)
     ) {

@@ -27,6 +27,7 @@ fn subscribers_resume_after_a_restart() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn removes_old_files() {
     let directory = tempfile::tempdir().unwrap();
     write_history(directory.path(), 2_000);

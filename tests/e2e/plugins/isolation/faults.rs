@@ -84,6 +84,7 @@ fn is_running(argument: &str) -> bool {
 
 /// The process ends between two messages, or in the middle of one.
 #[test]
+#[ignore = "make test-long"]
 fn a_process_can_end_at_any_message() {
     let mut topologies = String::new();
     let cuts: Vec<usize> = (0..=24).map(|part| part * 13).collect();
