@@ -201,7 +201,7 @@ fn supports_servers_without_edns() {
     let fake_server = FakeServer::start(|question, answer| match (&question.edns, kind(question)) {
         (Some(_), _) => fail(answer, ResponseCode::FormErr),
         (None, RecordType::A) if question.queries[0].name().to_ascii() == "api.example." => {
-            add_address(answer, 1)
+            add_address(answer, 1);
         }
         (None, _) => {}
     });
