@@ -143,7 +143,7 @@ impl Resolver {
         kinds: &[RecordType],
         wildcard: &mut Wildcard,
     ) -> Origin {
-        for invented in invented_names(name) {
+        for (invented, count) in invented_names(name).zip(1..) {
             let other = self.lookup_absolute(&invented, kinds).await;
             if other.name.is_none() && !other.has_failed() {
                 break;
@@ -154,6 +154,9 @@ impl Resolver {
             }
             if other.has_failed() {
                 return Origin::Unknown;
+            }
+            if wildcard.is_known_after(count) {
+                break;
             }
         }
         Origin::Own

@@ -5,8 +5,11 @@ use std::collections::VecDeque;
 
 use hickory_resolver::proto::rr::{Name, RData};
 
-/// Maximum number of invented names in one test. A load balancer answers each name with some of its addresses.
-const INVENTED_NAMES_MAX: usize = 32;
+/// A load balancer answers each name with some of its addresses. With this number of invented names for each known
+/// record, and one record in each answer, less than one test in 10,000 misses a record.
+const NAMES_PER_RECORD: usize = 16;
+/// Maximum number of invented names in one test.
+const INVENTED_NAMES_MAX: usize = 256;
 /// Maximum number of remembered records.
 const RECORDS_MAX: usize = 256;
 
@@ -32,6 +35,11 @@ pub(crate) fn invented_names(name: &Name) -> impl Iterator<Item = Name> {
 }
 
 impl Wildcard {
+    /// Whether a test has looked up enough invented names to know all records.
+    pub(crate) fn is_known_after(&self, names: usize) -> bool {
+        names >= NAMES_PER_RECORD * self.0.len()
+    }
+
     pub(crate) fn has(&self, record: &RData) -> bool {
         self.0.contains(record)
     }

@@ -171,7 +171,7 @@ fn a_wildcard_with_changing_answers_is_detected() {
         if !question.queries[0].name().to_ascii().ends_with(".a.example.") {
             fail(answer, ResponseCode::NXDomain);
         } else if kind(question) == RecordType::A {
-            add_address(answer, answers.fetch_add(1, Ordering::Relaxed) % 3);
+            add_address(answer, answers.fetch_add(1, Ordering::Relaxed) % 50);
         }
     });
     let scratch = tempfile::tempdir().unwrap();
