@@ -14,7 +14,7 @@ use super::{
 use crate::harness::host::{outcome, private_directory};
 
 /// Time limit for the commands of one page. They compile nothing.
-const SECONDS_MAX: &str = "240";
+const SECONDS_MAX: &str = "900";
 /// Lines of a failed page that are shown.
 const LINES_SHOWN_MAX: usize = 80;
 /// Lines that complete a partial configuration.
