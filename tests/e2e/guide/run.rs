@@ -13,7 +13,7 @@ use super::{
 };
 use crate::harness::host::{outcome, private_directory};
 
-/// Time limit for the commands of one page. They compile nothing.
+/// Time limit for the commands of one page. Some pages build a plugin, and wait for each other.
 const SECONDS_MAX: &str = "900";
 /// Lines of a failed page that are shown.
 const LINES_SHOWN_MAX: usize = 80;
