@@ -8,7 +8,7 @@ sim: ## Simulate large clusters, and 1,000 clusters with random faults
 .PHONY: sim-random
 sim-random: export PROPTEST_CASES ?= 300
 sim-random: ## Simulate 300 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --test random -- --ignored
+	$(CARGO) test --profile sim --package simulation --test random -- --ignored sim_
 
 .PHONY: fuzz
 fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
