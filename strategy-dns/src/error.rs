@@ -125,8 +125,7 @@ impl LookupError {
                  publishNotReadyAddresses is true",
             ),
             Self::Wildcard(_) => reason.with_help(
-                "give this name a record that the wildcard lacks; a wildcard is used only for a complete name that has \
-                 had no records of its own",
+                "add a record that the wildcard lacks; to use the wildcard, write the complete name and restart the daemon",
             ),
             Self::NotHeadless(_) => reason.with_help(
                 "create a second Service with `clusterIP: None` and the same selector, and use its name",

@@ -46,7 +46,7 @@ pub(crate) struct Lookup {
     pub(crate) doubt: Option<LookupError>,
 }
 
-/// What earlier lookups of one name have found.
+/// Results of earlier lookups of one name.
 #[derive(Debug, Default)]
 pub(crate) struct InUse {
     /// Absolute name that last had records.
@@ -84,7 +84,8 @@ impl Resolver {
             let (is_written, is_in_use) =
                 (candidate.eq_ignore_root(written), in_use.name.as_ref() == Some(&candidate));
             if lookup.name.is_some() {
-                let is_known = lookup.records().any(|record| in_use.own_records.contains(record));
+                let is_known =
+                    is_in_use && lookup.records().any(|record| in_use.own_records.contains(record));
                 let origin = if is_known || self.search.is_in_cluster(&candidate) {
                     Origin::Own
                 } else {
@@ -105,8 +106,8 @@ impl Resolver {
                         }
                         continue;
                     }
-                    // The next lookup repeats the test. For a written name it does not: some servers pass other
-                    // names to a server that never answers, and each lookup would wait for that.
+                    // The next lookup repeats a failed test, except for a written name. Some servers never answer an
+                    // invented name, and each lookup would wait for the time-out.
                     Origin::Unknown if !is_written => {}
                     Origin::Unknown | Origin::Own => in_use.own_records = lookup.records().cloned().collect(),
                 }
@@ -155,7 +156,7 @@ impl Resolver {
             if other.has_failed() {
                 return Origin::Unknown;
             }
-            if wildcard.is_known_after(count) {
+            if count >= wildcard.names_needed() {
                 break;
             }
         }

@@ -13,12 +13,12 @@ const INVENTED_NAMES_MAX: usize = 256;
 /// Maximum number of remembered records.
 const RECORDS_MAX: usize = 256;
 
-/// Records that invented names have had, the oldest first. With them, neither chance nor an error hides a wildcard
-/// that was found before.
+/// Records of invented names in earlier tests, the oldest first. With these records, a test detects a known wildcard
+/// also if its own lookups fail.
 #[derive(Debug, Default)]
 pub(crate) struct Wildcard(VecDeque<RData>);
 
-/// Where the records of a name come from.
+/// Source of the records of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Own,
@@ -35,9 +35,9 @@ pub(crate) fn invented_names(name: &Name) -> impl Iterator<Item = Name> {
 }
 
 impl Wildcard {
-    /// Whether a test has looked up enough invented names to know all records.
-    pub(crate) fn is_known_after(&self, names: usize) -> bool {
-        names >= NAMES_PER_RECORD * self.0.len()
+    /// Returns the number of invented names that a test needs to find all records.
+    pub(crate) fn names_needed(&self) -> usize {
+        NAMES_PER_RECORD * self.0.len()
     }
 
     pub(crate) fn has(&self, record: &RData) -> bool {

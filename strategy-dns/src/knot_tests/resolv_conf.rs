@@ -142,6 +142,22 @@ fn a_wildcard_does_not_replace_the_name_in_use() {
     }
 }
 
+/// A wildcard often points to a machine that also runs a node, for example next to an ingress proxy.
+#[test]
+#[ignore = "needs knotd"]
+fn a_wildcard_with_the_address_of_a_node_does_not_take_over() {
+    let nodes = "api 60 A 127.0.0.2\napi 60 A 127.0.0.3";
+    let knot = Knot::start(&[("api.", ""), ("a.example.", "* 60 A 127.0.0.2"), ("b.example.", nodes)]);
+    let scratch = tempfile::tempdir().unwrap();
+    let file = scratch.path().join("resolv.conf");
+    fs::write(&file, format!("nameserver [127.0.0.1]:{}\nsearch a.example b.example\n", knot.port()))
+        .unwrap();
+    let topology = start(&file, "api");
+    topology.wait_complete(&["app@127.0.0.2", "app@127.0.0.3"]);
+    knot.change("b.example.", &[], &["api 60 A 127.0.0.4"]);
+    topology.wait_complete(&["app@127.0.0.2", "app@127.0.0.3", "app@127.0.0.4"]);
+}
+
 #[test]
 fn a_known_wildcard_is_detected_while_invented_names_fail() {
     let is_deleted = Arc::new(AtomicBool::new(false));
@@ -163,7 +179,7 @@ fn a_known_wildcard_is_detected_while_invented_names_fail() {
     topology.wait_reason(&[], &["api.example. has only the records of a wildcard"]);
 }
 
-/// The weighted records of Amazon Route 53 answer in this way.
+/// A load balancer in DNS returns one of its addresses in each answer.
 #[test]
 fn a_wildcard_with_changing_answers_is_detected() {
     let answers = AtomicU8::new(0);
