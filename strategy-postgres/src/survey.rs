@@ -147,7 +147,7 @@ impl Monitor {
                         connection.as_ref().zip(self.own_if_preferred(&observation))
                         && let Err(error) = show_successor(connection, own).await
                     {
-                        tracing::debug!(%server, %error, "cannot show the timeline at a former primary");
+                        tracing::debug!(%server, %error, "cannot name the session at another primary");
                     }
                     (observation, connection)
                 };

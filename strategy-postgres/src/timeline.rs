@@ -54,7 +54,7 @@ pub(crate) struct History(Arc<Mutex<Option<Newest>>>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Age {
     Newest,
-    /// Other nodes use another copy with this timeline. Or the server is older than it, and it may still return.
+    /// Other nodes use another copy with this timeline, or a copy with this later timeline may still return.
     Refused {
         newest: i64,
     },

@@ -150,6 +150,15 @@ impl Postgres {
     }
 }
 
+/// The processes of a frozen server would not notice the end of their parent.
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        if self.process.is_some() {
+            self.kill();
+        }
+    }
+}
+
 impl PgBouncer {
     pub(crate) fn start(server: &Postgres) -> Self {
         let (directory, port) = (directory(), free_port());

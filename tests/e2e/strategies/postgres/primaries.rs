@@ -44,6 +44,14 @@ fn wait_for_no_note(host: &Host) {
     host.wait_for("the end of the note", || host.topology("t")["reason"].is_null().then_some(()));
 }
 
+/// Waits until all nodes show at a server that they use another one, with timeline 2.
+fn wait_for_named_sessions(cluster: &Cluster, server: &Postgres) {
+    let count =
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host uses timeline 2'";
+    let expected = cluster.hosts.len().to_string();
+    cluster.hosts[0].wait_for("the named sessions", || (server.run(count) == expected).then_some(()));
+}
+
 /// Returns the number of nodes whose entry at a server has not expired.
 fn living(server: &Postgres) -> String {
     server.run("SELECT count(*) FROM cluster_nodes WHERE state = 'up' AND expires_at > now()")
@@ -115,9 +123,7 @@ fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
     let ((old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     new.run("SELECT pg_promote()");
     let mut cluster = Cluster::start(&plugins, &config, 2);
-    let shown =
-        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host uses timeline 2'";
-    cluster.hosts[0].wait_for("the sessions at the former primary", || (old.run(shown) == "2").then_some(()));
+    wait_for_named_sessions(&cluster, &old);
     new.run("ALTER ROLE app NOLOGIN");
     let late = start(&plugins, &config, "n3@127.0.0.1");
     late.wait_health("t", "degraded", &["(timeline 1) is a former primary: other nodes use timeline 2"]);
@@ -130,7 +136,7 @@ fn a_starting_node_that_reaches_only_the_former_primary_refuses_it() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_node_that_reaches_one_of_two_promoted_standbys_refuses_it_while_others_use_the_first() {
+fn a_promoted_standby_is_refused_while_other_nodes_use_another_one() {
     let ((mut old, first, _), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     let second = old.standby();
     old.stop();
@@ -140,9 +146,7 @@ fn a_node_that_reaches_one_of_two_promoted_standbys_refuses_it_while_others_use_
         format!("postgres://app@127.0.0.1:{},127.0.0.1:{}/postgres?sslmode=disable", second.port, first.port);
     let config = config(&url, "500ms");
     let cluster = Cluster::start(&plugins, &config, 2);
-    let shown =
-        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'cluster-host uses timeline 2'";
-    cluster.hosts[0].wait_for("the sessions at the other copy", || (second.run(shown) == "2").then_some(()));
+    wait_for_named_sessions(&cluster, &second);
     first.run("ALTER ROLE app NOLOGIN");
     let late = start(&plugins, &config, "n3@127.0.0.1");
     late.wait_health("t", "degraded", &["other nodes use another copy than"]);
@@ -233,7 +237,11 @@ fn a_host_that_cannot_be_compared_is_named_until_it_answers() {
     let note = format!("could not be compared: connecting to PostgreSQL at 127.0.0.1:{}", new.port);
     host.wait_health("t", "running", &[&note, "Connection refused"]);
     let (_, printed) = doctor(&host, &plugins);
-    assert!(printed.lines().any(|line| line.contains("warn") && line.contains(&note)), "{printed}");
+    for check in ["hosts", "health"] {
+        let is_warning =
+            |line: &str| line.starts_with(check) && line.contains(" warn ") && line.contains(&note);
+        assert!(printed.lines().any(is_warning), "{check}: {printed}");
+    }
     new.resume();
     wait_for_no_note(&host);
 }
