@@ -43,6 +43,7 @@ fn start(plugins: &Plugins, config: String) -> Host {
 /// Replaces the configuration, runs `reload`, and returns its output.
 #[track_caller]
 fn reload(host: &Host, config: &str) -> String {
+    assert!(config.contains(MANUAL), "the daemon would reload the file before the command does");
     write_file(&host.config_file(), config);
     let (code, text, errors) = outcome(&host.cli("reload"));
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{text}\n{}", host.log());
@@ -413,7 +414,7 @@ fn a_changed_connector_only_replaces_its_own_connections() {
 #[test]
 fn changes_the_attributes_of_the_local_node() {
     let lan = Lan::new();
-    let text = lan.config(SELF, "");
+    let text = format!("{MANUAL}{}", lan.config(SELF, ""));
     let (host, other) = (lan.start_with(text.clone()), lan.start(B, ""));
     other.wait_up(&[SELF, B]);
     let described = text.replace("[topologies.lan]", "attributes = { zone = \"eu-1\" }\n[topologies.lan]");
