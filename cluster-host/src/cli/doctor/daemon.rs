@@ -283,7 +283,7 @@ fn check_health(topology: &Topology) -> Check {
     let reason = topology.status.reason.as_ref();
     let health = topology.status.health;
     if let (Health::Running, Some(note)) = (health, reason) {
-        let fix = note.help().unwrap_or("the topology works; if this is intended, nothing is to be done");
+        let fix = note.help().unwrap_or("remove the cause of this note, unless it is intended");
         return Check::warn("health", format!("the daemon reports {health}: {}", note.message()), fix);
     }
     if matches!(health, Health::Running | Health::Starting) {
