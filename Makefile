@@ -66,7 +66,7 @@ lint: fmt wording clippy doc deny ## Check the format, the wording, Clippy, rust
 test-all: test lint test-long test-real sim ## Run test and lint, then long tests, real servers and simulations
 
 .PHONY: clean
-clean: ## Remove all build results
+clean: ## Remove target/, and the built plugins in plugins/
 	$(CARGO) clean
 	find plugins -name '*.$(SO)' -delete
 

@@ -21,7 +21,7 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
-# NEED... -- COMMAND...: runs a command that needs tools. If one is missing, the first fails, and the second skips.
+# NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
 WITH := scripts/with-tools.sh
 IF_POSSIBLE := $(WITH) $(if $(filter 1,$(STRICT)),,--or-skip)
 # Runs Rust tests. The arguments of libtest follow.

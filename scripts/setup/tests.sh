@@ -64,7 +64,7 @@ conda_environment() {
     shift
     [[ ! -e $prefix/packages || $(<"$prefix/packages") != "$*" ]] || return 0
     if ! has micromamba; then
-        echo "error: make test-real needs micromamba; see https://mamba.readthedocs.io for its installation" >&2
+        echo "error: these tests need micromamba; see https://mamba.readthedocs.io for its installation" >&2
         exit 1
     fi
     rm -rf "$prefix"
@@ -113,7 +113,8 @@ dist)
     ;;
 faults) install_packages libfaketime postgresql ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
+deny) conda_environment deny cargo-deny=0.19.0 ;;
 bench) install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs ;;
 fuzz) install_packages g++ python3 ;;
-*) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, faults, fuzz or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, deny, faults, fuzz or bench" >&2 && exit 2 ;;
 esac
