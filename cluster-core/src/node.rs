@@ -26,6 +26,7 @@ const LEFT: &str = ".left";
 const NAME: &str = ".name";
 const NOT_READY: &str = ".not_ready";
 const SOURCE: &str = ".source";
+const TTL: &str = ".ttl";
 
 /// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or
 /// leaving.
@@ -46,7 +47,7 @@ const SOURCE: &str = ".source";
 /// ```
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
-/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` (milliseconds, decimal), `.source` (an IP address).
+/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address).
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -174,6 +175,13 @@ impl Node {
         self.with_entry(LEASE, &lease.as_millis().to_string())
     }
 
+    /// Sets a time to live for this report of the node, as for a node that sends rarer heartbeats than the others. It
+    /// applies if it is longer than [`Changes::ttl`](crate::Changes::ttl), or [`View::ttl`](crate::View::ttl).
+    #[must_use]
+    pub fn with_ttl(self, ttl: Duration) -> Self {
+        self.with_entry(TTL, &ttl.as_millis().to_string())
+    }
+
     /// Sets the address from which the heartbeats of the node arrive. The failure detector tries it too, so the
     /// name of the node need not resolve. Connectors do not use it.
     #[must_use]
@@ -291,6 +299,14 @@ impl Node {
 
     pub(crate) fn lease(&self) -> Option<Duration> {
         self.entries().find(|(key, _)| *key == LEASE)?.1.parse().ok().map(Duration::from_millis)
+    }
+
+    /// Removes the result of [`Node::with_ttl`], which describes a report, and so is no change of the node.
+    pub(crate) fn take_ttl(&mut self) -> Option<Duration> {
+        let ttl = self.entries().filter(|(key, _)| *key == TTL).last()?.1.parse().ok();
+        let others = self.entries().filter(|(key, _)| *key != TTL).map(|(key, value)| (key.into(), value));
+        *self = Self::new(self.name.clone()).with_entries(others);
+        ttl.map(Duration::from_millis)
     }
 
     /// Whether the source reports that the node is leaving.

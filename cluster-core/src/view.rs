@@ -71,8 +71,8 @@ pub struct View {
 pub struct Changes {
     /// Part of the source that has changed. See [`View::part`].
     pub part: Option<Arc<str>>,
-    /// Time after which a node in `upserts` is silent if it is not reported again. `None` means that reports
-    /// do not expire.
+    /// Time after which a node is silent if it is not reported again. If there are `upserts`, it replaces the time
+    /// of all nodes; see also [`Node::with_ttl`]. `None` means that reports do not expire.
     pub ttl: Option<Duration>,
     /// Nodes that are new or changed, or that sent a heartbeat.
     pub upserts: NodeList,

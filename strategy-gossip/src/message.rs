@@ -19,6 +19,7 @@
 //!   119 8 "interval"           109 00000004 U32    heartbeat: time until the next one at most, in milliseconds
 //!   119 7 "members"            109 00000004 U32    heartbeat: number of members that the sender knows
 //!   119 7 "unicast"            109 00000002 U16    heartbeat: port at which the sender needs heartbeats by unicast
+//!   119 9 "monitored"          109 00000000        heartbeat: the sender needs no frequent heartbeats
 //!
 //!   119 2 "to"                 109 LLLLLLLL NAME   request: node that has to answer; page: node that requested it
 //!   119 5 "after"              109 LLLLLLLL NAME   last name before the page; empty for the first page
@@ -88,6 +89,15 @@ pub(crate) struct Heartbeat {
     pub(crate) members: u32,
     /// Port of the sender, if it has seeds. Then multicast may not reach it.
     pub(crate) port: Option<NonZeroU16>,
+    /// [`LocalNode::monitored`] of the sender. Without it, the sender needs frequent heartbeats.
+    pub(crate) monitored: bool,
+}
+
+impl Heartbeat {
+    /// Creates a heartbeat without the values that only daemons send.
+    pub(crate) fn of_libcluster(node: Node) -> Self {
+        Self { node, interval: None, members: 0, port: None, monitored: false }
+    }
 }
 
 /// Request for a page of the member list.
@@ -133,8 +143,7 @@ impl<'a> Message<'a> {
 
     /// Creates the message of a libcluster node, which contains only its name.
     pub(crate) fn of_libcluster(sender: NodeName) -> Self {
-        let node = Node::new(sender.clone());
-        let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None });
+        let content = Content::Heartbeat(Heartbeat::of_libcluster(Node::new(sender.clone())));
         Self { sender, cluster: None, incarnation: None, content }
     }
 
@@ -172,6 +181,9 @@ impl<'a> Message<'a> {
                 }
                 if let Some(port) = heartbeat.port {
                     map.binary("unicast", &port.get().to_be_bytes());
+                }
+                if heartbeat.monitored {
+                    map.binary("monitored", &[]);
                 }
             }
             Content::Request(request) => {
@@ -272,6 +284,7 @@ struct Fields<'a> {
     interval: Option<u32>,
     members: Option<u32>,
     port: Option<u16>,
+    monitored: Option<[u8; 0]>,
     to: Option<&'a str>,
     after: Option<&'a str>,
     nodes: Option<&'a [u8]>,
@@ -302,6 +315,7 @@ impl<'a> Fields<'a> {
             (_, b"interval") => self.interval.replace(u32::from_be_bytes(array(reader)?)).is_some(),
             (_, b"members") => self.members.replace(u32::from_be_bytes(array(reader)?)).is_some(),
             (_, b"unicast") => self.port.replace(u16::from_be_bytes(array(reader)?)).is_some(),
+            (_, b"monitored") => self.monitored.replace(array(reader)?).is_some(),
             (_, b"to") => self.to.replace(text(reader)?).is_some(),
             (_, b"after") => self.after.replace(text(reader)?).is_some(),
             (_, b"nodes") => self.nodes.replace(reader.binary()?).is_some(),
@@ -327,6 +341,7 @@ impl<'a> Fields<'a> {
                 interval: self.interval.map(|millis| Duration::from_millis(millis.into())),
                 members: self.members.unwrap_or_default(),
                 port: self.port.and_then(NonZeroU16::new),
+                monitored: self.monitored.is_some(),
             }),
             Kind::Listening => Content::Listening,
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),

@@ -29,7 +29,7 @@ pub(crate) use self::received::{ALL, Tally};
 use self::{
     destinations::Destinations,
     fetch::Fetch,
-    peers::{PeerUpdate, Peers},
+    peers::{EARLIER_IGNORED_FOR, PeerUpdate, Peers},
     schedule::Schedule,
     watcher::is_watcher,
 };
@@ -235,6 +235,10 @@ impl Protocol {
             return Received::OtherCluster;
         }
         if let Err(received) = self.check_freshness(now, source, opened) {
+            // The challenge that follows is a heartbeat.
+            if let (Received::Unproven, Content::Heartbeat(heartbeat)) = (received, content) {
+                self.keep_frequent_for(now.instant, heartbeat);
+            }
             return received;
         }
         if *content == Content::Listening {
@@ -244,7 +248,7 @@ impl Protocol {
             let is_other = incarnation.is_some_and(|other| other != self.local.incarnation);
             if is_other {
                 // The other nodes accept this start again some time after the other one has ended.
-                self.schedule.unsettle(now.instant);
+                self.schedule.keep_frequent(now.instant + EARLIER_IGNORED_FOR);
             }
             return if is_other { Received::Namesake } else { Received::Own };
         }
@@ -366,10 +370,13 @@ impl Protocol {
 
     /// Answers a new node, and requests the member list if the sender knows more members.
     fn handle_heartbeat(&mut self, now: Instant, heartbeat: &Heartbeat, is_new: bool) {
-        let Some(local) = self.record.as_ref().map(Node::name) else { return };
         // A daemon that has restarted next to its node knows only itself. With unicast, only its seeds
         // receive that.
         let is_alone = heartbeat.members == 1;
+        if is_new || is_alone || !heartbeat.monitored {
+            self.keep_frequent_for(now, heartbeat);
+        }
+        let Some(local) = self.record.as_ref().map(Node::name) else { return };
         let has_only_seeds = heartbeat.port.is_some() && heartbeat.members < self.peers.members();
         let is_chosen = || self.peers.is_answered_by(local, heartbeat.node.name());
         if (is_new || is_alone) && (has_only_seeds || is_chosen()) {
@@ -392,6 +399,15 @@ impl Protocol {
         }
     }
 
+    /// Keeps the heartbeats frequent for a daemon that may have no answer of this node to its failure detector. If
+    /// this node died now, that daemon would wait for the time-out of rare heartbeats.
+    fn keep_frequent_for(&mut self, now: Instant, heartbeat: &Heartbeat) {
+        if let Some(interval) = heartbeat.interval {
+            let interval = interval.max(self.peers.interval(false));
+            self.schedule.keep_frequent(now + self.peers.timeout(interval).min(2 * interval));
+        }
+    }
+
     /// Whether the local node knows clearly fewer members than another one.
     fn knows_fewer(&self, members: u32) -> bool {
         let own = self.peers.members();
@@ -410,10 +426,14 @@ impl Protocol {
 
     fn handle_page(&mut self, now: Instant, page: &Page<'_>) {
         let mut last = None;
+        let members = self.peers.members().max(self.fetch.as_ref().map_or(0, |fetch| fetch.members));
         for (record, heartbeat) in page.nodes.iter().zip(&page.heartbeats) {
             let Ok(node) = record.to_node() else { return };
             if self.local.name.as_ref() != Some(node.name()) {
-                let can_prove = self.local.monitored || self.is_authenticated();
+                // A node with rare heartbeats sends frequent ones to a new daemon.
+                let can_prove = self.local.monitored
+                    || self.is_authenticated()
+                    || self.peers.is_rare(heartbeat.interval, members);
                 self.peers.handle_listed(now, &node, *heartbeat, can_prove && node.incarnation().is_some());
                 let is_daemon =
                     node.incarnation().is_some() && self.peers.is_allowed(node.name(), heartbeat.from);
@@ -495,7 +515,8 @@ impl Protocol {
     fn heartbeat(&self) -> Content<'static> {
         let (interval, members) = (Some(self.interval()), self.peers.members());
         let port = self.has_seeds.then_some(self.advertised_port);
-        let heartbeat = |node| Content::Heartbeat(Heartbeat { node, interval, members, port });
+        let monitored = self.local.monitored;
+        let heartbeat = |node| Content::Heartbeat(Heartbeat { node, interval, members, port, monitored });
         self.record.clone().map_or(Content::Listening, heartbeat)
     }
 

@@ -38,18 +38,17 @@ pub(crate) fn protection_bytes_max() -> usize {
 /// [`TooLarge`] if the heartbeat would not fit in a datagram.
 pub(crate) fn record(local: &LocalNode) -> Result<Option<Node>, TooLarge> {
     let Some(node) = local.description() else { return Ok(None) };
-    let heartbeat = Heartbeat {
-        node: node.clone(),
-        interval: Some(Duration::MAX),
-        members: u32::MAX,
-        port: NonZeroU16::new(1),
-    };
     let mut encoded = Vec::new();
-    if let Some(message) = Message::of(local, Content::Heartbeat(heartbeat)) {
+    if let Some(message) = Message::of(local, largest_heartbeat(node.clone())) {
         message.encode(&mut encoded);
     }
     let bytes = encoded.len() + protection_bytes_max();
     if bytes > DATAGRAM_BYTES_MAX { Err(TooLarge::new(local, node.name(), bytes)) } else { Ok(Some(node)) }
+}
+
+fn largest_heartbeat(node: Node) -> Content<'static> {
+    let (interval, port) = (Some(Duration::MAX), NonZeroU16::new(1));
+    Content::Heartbeat(Heartbeat { node, interval, members: u32::MAX, port, monitored: true })
 }
 
 impl TooLarge {
@@ -92,9 +91,7 @@ mod tests {
         let largest = (0..).map(local).take_while(|local| record(local).is_ok());
         let local_node = largest.last().unwrap();
         let node = record(&local_node).unwrap().unwrap();
-        let heartbeat =
-            Heartbeat { node, interval: Some(Duration::MAX), members: u32::MAX, port: NonZeroU16::new(1) };
-        let message = Message::of(&local_node, Content::Heartbeat(heartbeat)).unwrap();
+        let message = Message::of(&local_node, largest_heartbeat(node)).unwrap();
         for (protection, spare) in [
             (Protection::gossip(&["s".to_owned()]), 48),
             (Protection::authenticated_gossip(&["s".to_owned()]), 0),
@@ -104,7 +101,7 @@ mod tests {
         }
         assert_eq!(
             record(&local(1_500)).unwrap_err().to_string(),
-            "the heartbeat would have 1761 bytes, but a datagram has at most 1200: the name takes 12, the name of \
+            "the heartbeat would have 1777 bytes, but a datagram has at most 1200: the name takes 12, the name of \
              the cluster 4, addresses 13, attributes 1513 (`notes` alone 1505); shorten them under [node]"
         );
     }

@@ -251,11 +251,12 @@ impl Topology {
     ) -> Vec<Node> {
         let Confirmation { now, part } = confirmation;
         let mut new = Vec::new();
-        for node in nodes {
+        for mut node in nodes {
             let Some(known) = self.nodes.get_mut(node.name()) else {
                 new.push(node);
                 continue;
             };
+            known.ttl = node.take_ttl();
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
             known.is_heartbeat = self.spec.has_heartbeats;

@@ -29,6 +29,8 @@ pub(crate) struct ReportedNode {
     pub(super) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
+    /// Own time to live of that report: see [`Node::with_ttl`].
+    pub(super) ttl: Option<Duration>,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
     pub(super) status: Status,
@@ -91,9 +93,18 @@ impl Absence {
 }
 
 impl ReportedNode {
-    pub(super) fn new(node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
-        let (since, reported_at) = (now.wall, now.instant);
-        Self { node, is_heartbeat, since, reported_at, parts, status: Status::Confirmed, removed_at: None }
+    pub(super) fn new(mut node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
+        let (since, reported_at, ttl) = (now.wall, now.instant, node.take_ttl());
+        Self {
+            node,
+            is_heartbeat,
+            since,
+            reported_at,
+            ttl,
+            parts,
+            status: Status::Confirmed,
+            removed_at: None,
+        }
     }
 
     pub(crate) fn node(&self) -> &Node {

@@ -255,7 +255,7 @@ impl Topology {
             Status::Unconfirmed { .. } => None,
         };
         let since = self.reported_at(node).max(self.listening_since.unwrap_or(node.reported_at));
-        ttl.map(|ttl| later(since, ttl))
+        ttl.map(|ttl| later(since, ttl.max(node.ttl.unwrap_or_default())))
     }
 
     /// Returns the time to live of the nodes that the running strategy has not reported yet.

@@ -91,14 +91,17 @@ fn contents() -> impl Strategy<Value = Content<'static>> {
     let page = (names(), prop::collection::btree_map("[a-z]{1,9}@h", last, 0..9), any::<u32>());
     prop_oneof![
         Just(Content::Leave),
-        (node, duration(), any::<u32>(), any::<u16>()).prop_map(|(node, interval, members, port)| {
-            Content::Heartbeat(Heartbeat {
-                node,
-                interval: Some(interval),
-                members,
-                port: NonZeroU16::new(port),
-            })
-        }),
+        (node, duration(), any::<u32>(), any::<u16>(), any::<bool>()).prop_map(
+            |(node, interval, members, port, monitored)| {
+                Content::Heartbeat(Heartbeat {
+                    node,
+                    interval: Some(interval),
+                    members,
+                    port: NonZeroU16::new(port),
+                    monitored,
+                })
+            }
+        ),
         names().prop_map(|(to, after)| Content::Request(Request { to, after })),
         page.prop_map(|((to, after), listed, rest)| {
             let nodes = listed.keys().map(|name| Node::try_new(name).unwrap()).collect();

@@ -104,7 +104,7 @@ fn recorded_datagrams_of_libcluster_are_read() {
 
 fn heartbeat(zone: &str) -> Message<'static> {
     let node = Node::try_new("a@10.0.0.2").unwrap().attribute("zone", zone);
-    let content = Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None });
+    let content = Content::Heartbeat(Heartbeat::of_libcluster(node));
     Message {
         sender: "a@10.0.0.2".parse().unwrap(),
         cluster: Some("blue".into()),

@@ -297,10 +297,18 @@ impl Peers {
     }
 
     /// Returns the maximum time until the next heartbeat of the local node. It grows with the cluster.
-    pub(super) fn interval(&self, is_monitored: bool) -> Duration {
-        let frequent_max = if is_monitored { MONITORED_MEMBERS_MAX } else { FREQUENT_MEMBERS_MAX };
-        let factor = f64::from(self.members()) / f64::from(frequent_max);
+    pub(super) fn interval(&self, is_rare: bool) -> Duration {
+        self.interval_for(self.members(), if is_rare { MONITORED_MEMBERS_MAX } else { FREQUENT_MEMBERS_MAX })
+    }
+
+    fn interval_for(&self, members: u32, frequent_members_max: u32) -> Duration {
+        let factor = f64::from(members) / f64::from(frequent_members_max);
         self.heartbeat_interval.mul_f64(factor.clamp(1.0, INTERVAL_FACTOR_MAX))
+    }
+
+    /// Whether a node with this interval relies on the failure detector, in a cluster of about this size.
+    pub(super) fn is_rare(&self, interval: Duration, members: u32) -> bool {
+        interval > self.interval_for(members, FREQUENT_MEMBERS_MAX).mul_f64(1.25)
     }
 
     /// Returns the time after which a node is silent.
@@ -395,15 +403,18 @@ impl Peers {
         for name in std::mem::take(&mut self.pending) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.is_pending = false;
-            let list = if peer.has_left { &mut removals } else { &mut upserts };
-            list.extend((!is_watcher(&name)).then(|| peer.node.clone()));
+            let (node, interval) = (peer.node.clone(), peer.interval);
+            match (is_watcher(&name), peer.has_left) {
+                (true, _) => {}
+                (false, true) => removals.push(node),
+                // The rare heartbeats of one node must not delay the report of another one.
+                (false, false) => upserts.push(node.with_ttl(self.timeout(interval))),
+            }
         }
         self.has_change = false;
         self.reported_at = Some(now);
         self.remove_silent(now);
-        let alive = self.peers.values().filter(|peer| !peer.has_left && !is_watcher(peer.node.name()));
-        let timeout = alive.map(|peer| peer.interval).max().map(|interval| self.timeout(interval));
-        let ttl = timeout.unwrap_or(self.heartbeat_timeout);
+        let ttl = self.timeout(self.interval(false));
         Some(Changes::default().with_ttl(ttl).with_upserts(upserts).with_removals(removals))
     }
 

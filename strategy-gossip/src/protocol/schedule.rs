@@ -26,9 +26,9 @@ pub(super) struct Schedule {
     requested_from: Instant,
     /// Number of regular heartbeats so far.
     regular_count: u32,
-    /// Time until which other nodes may ignore this start, because another one had a later incarnation. It is
-    /// `None` after the first heartbeat that follows this time.
-    ignored_until: Option<Instant>,
+    /// Time until which another daemon may need frequent heartbeats. At first, it may ignore this start, because
+    /// another one had a later incarnation. It is `None` after the first heartbeat that follows this time.
+    frequent_until: Option<Instant>,
     /// Whether the last regular heartbeat was a rare one.
     was_rare: bool,
 }
@@ -36,25 +36,25 @@ pub(super) struct Schedule {
 impl Schedule {
     /// Creates a schedule whose first heartbeat is due now.
     pub(super) fn new(now: Instant) -> Self {
-        let ignored_until = Some(now + EARLIER_IGNORED_FOR);
+        let frequent_until = Some(now + EARLIER_IGNORED_FOR);
         Self {
             regular_at: now,
             requested_at: None,
             requested_from: now,
             regular_count: 0,
-            ignored_until,
+            frequent_until,
             was_rare: false,
         }
     }
 
-    /// Whether the first heartbeats of the node have been sent.
+    /// Whether the heartbeats may become rare.
     pub(super) fn is_settled(&self) -> bool {
-        self.regular_count >= INITIAL_HEARTBEATS && self.ignored_until.is_none()
+        self.regular_count >= INITIAL_HEARTBEATS && self.frequent_until.is_none()
     }
 
-    /// Keeps the heartbeats frequent, because another start with the same name runs.
-    pub(super) fn unsettle(&mut self, now: Instant) {
-        self.ignored_until = Some(now + EARLIER_IGNORED_FOR);
+    /// Keeps the heartbeats frequent, at least until this time.
+    pub(super) fn keep_frequent(&mut self, until: Instant) {
+        self.frequent_until = self.frequent_until.max(Some(until));
     }
 
     /// Requests a heartbeat at a time.
@@ -99,7 +99,7 @@ impl Schedule {
             self.requested_from = now + REQUESTED_INTERVAL;
         }
         self.requested_at = None;
-        self.ignored_until.take_if(|until| *until < now);
+        self.frequent_until.take_if(|until| *until < now);
         true
     }
 }

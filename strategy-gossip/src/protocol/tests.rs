@@ -52,12 +52,7 @@ fn message(name: &str, cluster: &str, incarnation: u64, content: Content<'static
 
 fn alive(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
     let node = Node::try_new(name).unwrap();
-    message(
-        name,
-        cluster,
-        incarnation,
-        Content::Heartbeat(Heartbeat { node, interval: None, members: 0, port: None }),
-    )
+    message(name, cluster, incarnation, Content::Heartbeat(Heartbeat::of_libcluster(node)))
 }
 
 fn leave(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
@@ -148,7 +143,7 @@ fn each_kind_of_datagram_has_a_counter() {
     assert_eq!(changes.ttl, Some(TIMEOUT));
     assert_eq!(
         format!("{:?} {:?}", changes.upserts, changes.removals),
-        r#"[Ok(b@10.0.0.3{})] [Ok(a@10.0.0.2{".incarnation": "6"})]"#
+        r#"[Ok(b@10.0.0.3{".ttl": "30000"})] [Ok(a@10.0.0.2{".incarnation": "6"})]"#
     );
 }
 
@@ -237,6 +232,6 @@ fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
     assert!(member.poll_changes(now.instant).is_none_or(|changes| changes.upserts.is_empty()));
     assert_eq!(
         format!("{:?}", observer.poll_changes(now.instant).unwrap().upserts),
-        r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2"})]"#
+        r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2", ".ttl": "30000"})]"#
     );
 }

@@ -53,7 +53,8 @@ pub struct Cluster {
     pub recorded: Option<Vec<(Ipv4Addr, Vec<u8>)>>,
     /// Number of datagrams of gossip to addresses that are not configured.
     pub unicasts: usize,
-    options: Options,
+    /// Options of the daemons that start from now on.
+    pub options: Options,
     origin: Instant,
     now: Duration,
     planned: BTreeMap<(Duration, u64), Planned>,

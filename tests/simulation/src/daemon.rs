@@ -36,6 +36,7 @@ pub(crate) struct Daemon {
     pub(crate) registry: Option<RegistryProtocol>,
     pub(crate) membership: Membership,
     pub(crate) detector: Option<(Detector, Sessions)>,
+    only_answers: bool,
     /// Next time at which idle sessions are dropped.
     retain_at: Instant,
     local: LocalNode,
@@ -87,6 +88,7 @@ impl Daemon {
             registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
             detector: node(&local).filter(|_| options.detects).map(|node| detector(node, &saved, seed, now)),
+            only_answers: options.only_answers,
             retain_at: now.instant,
             local,
             rules: Rules::new(saved, now.instant),
@@ -110,11 +112,10 @@ impl Daemon {
         let topologies =
             [(GOSSIP, !options.omits_gossip), (LIST, options.polls), (REGISTRY, options.registers)];
         for (name, _) in topologies.into_iter().filter(|(_, is_used)| *is_used) {
-            let (has_heartbeats, uses_failure_detector) = (name != LIST, options.detects);
             let spec = TopologySpec {
                 connector,
-                has_heartbeats,
-                uses_failure_detector,
+                has_heartbeats: name != LIST,
+                uses_failure_detector: !options.only_answers && options.detects,
                 ..TopologySpec::new(topology(name))
             };
             daemon.membership.add_topology(spec, now);
@@ -175,7 +176,7 @@ impl Daemon {
         self.registry.iter_mut().for_each(|registry| registry.handle_local(Some(node.clone()), now.instant));
         self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
         self.membership.set_local(node.clone(), now);
-        if let Some((detector, _)) = &mut self.detector {
+        if let Some((detector, _)) = self.detector.as_mut().filter(|_| !is_watcher(&node)) {
             detector.set_local(Description::new(node, true), now.instant);
         }
     }
@@ -217,7 +218,7 @@ impl Daemon {
         let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
-        if let Some((detector, _)) = &mut self.detector {
+        if let Some((detector, _)) = self.detector.as_mut().filter(|_| !self.only_answers) {
             for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
                 match &event.member {
                     Some(member) => detector.set_member(name, location(member), member.is_up(), now.instant),
@@ -274,7 +275,11 @@ impl Daemon {
 fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Sessions) {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = Detector::new(options, Description::new(node, true), now.instant);
+    let mut detector = if is_watcher(&node) {
+        Detector::watcher(options, now.instant)
+    } else {
+        Detector::new(options, Description::new(node, true), now.instant)
+    };
     for (name, member) in &saved.members {
         detector.set_member(name, location(member), member.is_up(), now.instant);
         if member.is_up() && member.evidence.answered {
@@ -284,6 +289,11 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Ses
     let mut sessions = Sessions::new("shop", DETECTOR_PORT, seed);
     sessions.set_secrets(&["secret"]);
     (detector, sessions)
+}
+
+/// Whether a host stands for a daemon without a node. It has the name that gossip would choose.
+fn is_watcher(node: &Node) -> bool {
+    node.name().host() == "nohost"
 }
 
 fn location(member: &Member) -> Location {

@@ -24,6 +24,8 @@ pub struct Options {
     pub needs_peers: bool,
     /// Whether the daemons have a failure detector.
     pub detects: bool,
+    /// Whether the topologies have `failure_detector = false`. Then the failure detector only answers probes.
+    pub only_answers: bool,
 }
 
 impl Options {

@@ -366,7 +366,7 @@ fn sim_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
     println!("500 of 1,000 nodes die: the last report follows the first after {last:?}");
 }
 
-/// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 6 GiB of memory.
+/// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 8 GiB of memory.
 #[test]
 #[ignore = "make sim"]
 fn sim_time_and_traffic_do_not_grow_with_thousands_of_nodes() {

@@ -405,6 +405,83 @@ fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     assert!(cluster.losses.iter().all(|loss| loss.node.as_str() == "libcluster@h"));
 }
 
+/// Returns clusters of ten nodes with rare heartbeats, whose time-out is 150 s.
+fn with_rare_heartbeats() -> impl Iterator<Item = Cluster> {
+    let plain = Options { detects: true, ..Options::default() };
+    [plain, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().map(|options| {
+        let mut cluster = Cluster::new(1, 10, options);
+        cluster.run_for(seconds(30));
+        cluster
+    })
+}
+
+/// The simulated clocks are up to 5 % slow.
+const TIMEOUT_MAX: Duration = Duration::from_secs(33);
+
+/// For a moment, the two sides have heartbeats of each other, but no answers to the failure detector.
+#[test]
+fn a_node_is_cut_off_immediately_after_its_start() {
+    for mut cluster in with_rare_heartbeats() {
+        let is_apart = |cluster: &Cluster| {
+            let is_up = |at, host| cluster.state(at, host) == Some(MemberState::Up);
+            (0..9).all(|other| !is_up(9, other) && !is_up(other, 9))
+        };
+        let mut unwatched = [false; 2];
+        for ms in 1..=8 {
+            cluster.crash(9);
+            cluster.run_for(seconds(15));
+            cluster.start(9);
+            cluster.run_for(Duration::from_millis(ms));
+            cluster.split(9);
+            cluster.run_for(seconds(10));
+            unwatched[0] |= (0..9).any(|other| cluster.state(other, 9) == Some(MemberState::Up));
+            unwatched[1] |= cluster.members(9).up().count() > 1;
+            cluster.run_for(TIMEOUT_MAX.saturating_sub(seconds(10)));
+            assert!(is_apart(&cluster), "cut off after {ms} ms:\n{}", cluster.describe());
+            cluster.heal();
+            cluster.run_until(seconds(15), Cluster::agrees);
+        }
+        assert!(unwatched.contains(&true), "no cut has come between a heartbeat and an answer");
+    }
+}
+
+/// Only heartbeats show such a daemon which nodes live, so they must be frequent.
+#[test]
+fn a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_with_one() {
+    // A daemon that only answers probes looks like any other to the failure detectors.
+    for (name, only_answers) in [("new@h", false), ("new@h", true), ("watcher-1@nohost", false)] {
+        for mut cluster in with_rare_heartbeats() {
+            cluster.cut_power(8);
+            (cluster.options.detects, cluster.options.only_answers) = (only_answers, only_answers);
+            let new = cluster.add(name);
+            cluster.start(new);
+            cluster.run_for(seconds(120));
+            assert_eq!(
+                (cluster.members(new).up().count(), cluster.state(new, 9)),
+                (10, Some(MemberState::Up))
+            );
+            assert!(cluster.losses.iter().all(|loss| loss.host != new), "{name}: {:?}", cluster.losses);
+            cluster.cut_power(9);
+            cluster.run_until(TIMEOUT_MAX, |cluster| cluster.state(new, 9) == Some(MemberState::Down));
+        }
+    }
+}
+
+#[test]
+fn heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
+    for mut cluster in with_rare_heartbeats() {
+        for name in ["new@h", "watcher-1@nohost", "watcher-2@nohost"] {
+            let new = cluster.add(name);
+            cluster.start(new);
+        }
+        cluster.run_for(seconds(40));
+        let before = cluster.sent();
+        cluster.run_for(seconds(60));
+        let sent = cluster.sent() - before;
+        assert!(sent < 45, "{sent} heartbeats in a minute, instead of one in two seconds");
+    }
+}
+
 #[test]
 #[ignore = "make test-long"]
 fn a_partition_heals_within_a_second_with_the_failure_detector() {

@@ -16,9 +16,9 @@ use cluster_sdk::serde_json::json;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
 use simulation::{Cluster, Options, Source};
 
-/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out
-/// of seven nodes with rare heartbeats, and the damping after a flap.
-const RECOVERY_MAX: Duration = Duration::from_secs(20 + 105 + 15);
+/// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out,
+/// and the damping after a flap.
+const RECOVERY_MAX: Duration = Duration::from_secs(20 + 30 + 15);
 /// Duration of the last phase: more than two heartbeat time-outs, or more than the time until a removal.
 const LAST_PHASES: [Duration; 2] = [Duration::from_secs(220), Duration::from_hours(2)];
 

@@ -315,6 +315,23 @@ fn a_partial_list_renews_only_its_own_nodes() {
     cluster.check("a b:down");
 }
 
+/// `Node::with_ttl` applies to one report of one node, and only if it is the longer time.
+#[test]
+fn a_node_has_its_own_time_to_live() {
+    let own = |name, ttl| super::script::node(name).with_ttl(ttl);
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    let all = [own("a", TTL * 3), own("b", TTL / 3), own("c", TTL * 3)];
+    cluster.report(Report::Reset(View::partial(all).with_ttl(TTL)));
+    cluster.report(Report::Apply(Changes { upserts: nodes("c"), ..Changes::default() }.with_ttl(TTL)));
+    cluster.wait(TTL.as_secs() - 1);
+    cluster.check("a b c");
+    cluster.wait(2);
+    cluster.check("a b:down c:down");
+    cluster.wait(TTL.as_secs() * 2);
+    cluster.check("a:down b:down c:down");
+}
+
 /// Rule 3: each part of a source is judged alone.
 #[test]
 fn a_node_that_leaves_one_part_stays_while_another_part_reports_it() {

@@ -34,12 +34,7 @@ impl Script {
     fn alive_from(&mut self, from: Ipv4Addr, name: &str, incarnation: Option<u64>, zone: &str) -> PeerUpdate {
         let node = Node::try_new(name).unwrap();
         let node = if zone.is_empty() { node } else { node.attribute("zone", zone) };
-        self.peers.handle_heartbeat(
-            self.now,
-            from,
-            incarnation,
-            &Heartbeat { node, interval: None, members: 0, port: None },
-        )
+        self.peers.handle_heartbeat(self.now, from, incarnation, &Heartbeat::of_libcluster(node))
     }
 
     fn leaving(&mut self, name: &str, incarnation: u64) -> PeerUpdate {
@@ -53,9 +48,11 @@ impl Script {
     fn report(&mut self) -> String {
         match self.peers.poll_changes(self.now) {
             None => String::new(),
-            // Each daemon with a host name has this entry.
+            // Each daemon with a host name has these entries.
             Some(changes) => format!("+{:?} -{:?}", changes.upserts, changes.removals)
-                .replace(r#", ".source": "10.0.0.1""#, ""),
+                .replace(r#", ".source": "10.0.0.1""#, "")
+                .replace(r#", ".ttl": "30000""#, "")
+                .replace(r#"".ttl": "30000""#, ""),
         }
     }
 }
@@ -203,7 +200,7 @@ fn unexpected_parts_of_a_record_are_removed() {
         .with_incarnation(9)
         .with_left()
         .attribute("zone", "eu");
-    let heartbeat = Heartbeat { node, interval: None, members: 0, port: None };
+    let heartbeat = Heartbeat::of_libcluster(node);
     script.peers.handle_heartbeat(script.now, HOST, Some(2), &heartbeat);
     assert_eq!(
         script.report(),
@@ -245,8 +242,7 @@ fn the_number_of_different_names_is_limited() {
     assert_eq!(script.alive("a@h", Some(2), ""), PeerUpdate::New);
 }
 
-/// The time-out of each node depends on the interval in its heartbeats. The reported time to live fits all
-/// nodes.
+/// The time-out of each node depends on the interval in its heartbeats. That of the cluster is the minimum.
 #[test]
 fn intervals_and_time_outs_grow_with_the_cluster() {
     let config = Config { heartbeat_interval: ConfigDuration::from_secs(1), ..Config::default() };
@@ -257,9 +253,13 @@ fn intervals_and_time_outs_grow_with_the_cluster() {
     }
     assert_eq!(script.peers.interval(false), Duration::from_secs(4));
     let node = Node::try_new("slow@h").unwrap();
-    let heartbeat = Heartbeat { node, interval: Some(Duration::from_secs(4)), members: 400, port: None };
+    let heartbeat =
+        Heartbeat { interval: Some(Duration::from_secs(10)), members: 400, ..Heartbeat::of_libcluster(node) };
     script.peers.handle_heartbeat(script.now, HOST, Some(1), &heartbeat);
-    assert_eq!(script.peers.poll_changes(script.now).unwrap().ttl, Some(Duration::from_secs(120)));
+    let changes = script.peers.poll_changes(script.now).unwrap();
+    assert_eq!(changes.ttl.map(|ttl| ttl.as_secs()), Some(120));
+    let slow = changes.upserts.iter().last().unwrap().to_node().unwrap();
+    assert_eq!(slow.to_pairs()[".ttl"], "300000");
     assert_eq!(script.at(100_000).alive("n1@h", Some(1), ""), PeerUpdate::New);
     assert_eq!(script.alive("slow@h", Some(1), ""), PeerUpdate::Renewed);
 }

@@ -6,7 +6,7 @@
 %% For each datagram, it prints "3.5 NODE" if libcluster 3.5 would connect to NODE, and "newest NODE" if later versions
 %% would.
 %%
-%%     gossip_peer.escript PORT GROUP NODE MINOR_VERSION [SECRET]
+%%     libcluster_peer.escript PORT GROUP NODE MINOR_VERSION [SECRET]
 -mode(compile).
 
 main([Port, Group, Node, Version | Secret]) ->
