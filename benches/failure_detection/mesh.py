@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cluster import end_with_parent, now, spawn
 from network import Network, address
-from setups import DETECTOR_PORT, ROOT
+from setups import ROOT
 
 HERE = Path(__file__).parent
 REPLY_SECONDS_MAX = 60
@@ -128,12 +128,12 @@ class Mesh:
         wait_until(seconds, lambda: all(number in self.replies for number in numbers))
         return [self.replies.pop(number, None) for number in numbers]
 
-    def cut(self, senders, receivers, only_detector=False):
-        """Drops IP packets at their receivers. So the senders get no error, and ARP works."""
+    def cut(self, senders, receivers, match=""):
+        """Drops the IP packets that match an expression of nftables, at their receivers. So the senders get no error, and ARP works."""
         sources = ", ".join(map(address, senders))
-        match = f"ip saddr {{ {sources} }}" + f" th dport {DETECTOR_PORT}" * only_detector
         for node in receivers:
-            self.network.machines[node].run_nft(f"add rule ip lab faults {match} drop")
+            self.network.machines[node].run_nft(f"add rule ip lab faults ip saddr {{ {sources} }} {match} drop")
+        self.note(f"cut from {senders} to {receivers}")
 
     def isolate(self, nodes):
         others = [node for node in self.nodes if node not in nodes]

@@ -19,11 +19,14 @@ from statistics import median
 
 from cluster import end_with_parent, now
 from mesh import Mesh, Variant, build, pause, resume, wait_until
-from setups import ROOT
+from setups import DETECTOR_PORT, ROOT
 
 # Erlang's tick needs at least 45 s.
 CLOSING_SECONDS_MAX = 30
 HEALING_SECONDS_MAX = 100
+PRINTED_LOG_BYTES_MAX = 12_000
+# The headers of IPv4 and TCP, with timestamps.
+ACKNOWLEDGEMENT_BYTES = 52
 VARIANTS = {
     "tcp": Variant("5 nodes"),
     "default": Variant("`disconnect_after: 3_000`", disconnect_after=3000),
@@ -144,6 +147,14 @@ def one_way(run):
     sleep(run.vote_seconds, run.vote_seconds + 6)
 
 
+@fault("Two nodes receive only acknowledgements of TCP")
+def only_acknowledgements(run):
+    """Their TCP keeps sending new data. Without acknowledgements, it does so only until its retransmission time-out."""
+    victims = run.take(2)
+    run.mesh.cut(run.healthy, victims, f"ip length > {ACKNOWLEDGEMENT_BYTES}")
+    run.await_closing()
+
+
 @fault("One broken link")
 def link(run):
     one, other = run.take(2)
@@ -156,8 +167,8 @@ def link(run):
 @fault("Only the port of the detector is blocked")
 def blocked_port(run):
     victims = run.take()
-    run.mesh.cut(victims, run.healthy, only_detector=True)
-    run.mesh.cut(run.healthy, victims, only_detector=True)
+    run.mesh.cut(victims, run.healthy, f"th dport {DETECTOR_PORT}")
+    run.mesh.cut(run.healthy, victims, f"th dport {DETECTOR_PORT}")
     run.require_kept("the node answers over this connection")
 
 
@@ -244,8 +255,10 @@ def main():
             records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
     for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
         print(table(records, key, labels))
-    failed = sum(bool(record["problems"]) for record in records)
-    print(f"test result: {'FAILED' if failed else 'ok'}. {len(records) - failed} passed; {failed} failed")
+    failed = [record for record in records if record["problems"]]
+    for record in failed:
+        print(f"---- {record['fault']} ({record['variant']}): {'; '.join(record['problems'])}\n{record['log']}")
+    print(f"test result: {'FAILED' if failed else 'ok'}. {len(records) - len(failed)} passed; {len(failed)} failed")
     return 1 if failed else 0
 
 
@@ -290,6 +303,7 @@ def run_fault(mesh, name):
     sleep(0.5, 1)
     mesh.losses.clear()
     mesh.lines.clear()
+    log_start = mesh.log.tell()
     mesh.note(f"fault {name}")
     FAULTS[name](run := Run(mesh))
     mesh.repair()
@@ -300,7 +314,8 @@ def run_fault(mesh, name):
     mesh.note(f"victims {run.victims}, problems {problems}")
     has_closed = mesh.has_lost(run.healthy, run.victims)
     healing = complete_at - ended if complete_at and has_closed else None
-    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing)
+    log = problems and Path(mesh.log.name).read_bytes()[log_start:][:PRINTED_LOG_BYTES_MAX].decode(errors="replace")
+    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing, log=log)
 
 
 def table(records, key, labels):

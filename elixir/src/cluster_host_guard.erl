@@ -38,16 +38,26 @@ test(Timeout) ->
 %% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which hung in tests with OTP 29.0.1.
 -spec close([node()]) -> ok.
 close(Nodes) ->
+    %% Reports must not leave either: TCP may still deliver them. `global` would forward those of a peer that closes first.
+    Global = whereis(global_name_server),
+    erlang:suspend_process(Global, [asynchronous]),
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
     %% With lingering, the kernel would deliver the reports of these losses after the outage.
     Options = [{active, false}, {linger, {true, 0}}],
     Sockets = [Socket || {ok, Found} <- each([fun() -> sockets(It) end || It <- Controllers], ?STEP_MS_MAX), Socket <- Found],
     each([fun() -> inet:setopts(Socket, Options) end || Socket <- Sockets], ?STEP_MS_MAX),
     timer:sleep(?UNREAD_MS),
-    %% A node that closes all connections in this way reports no loss. OTP 25.1 has added the function.
-    nodes() -- Nodes =:= [] andalso each([fun() -> apply(global, disconnect, []) end], ?STEP_MS_MAX),
     %% TLS would keep its socket for some seconds.
-    lists:foreach(fun(It) -> exit(It, kill) end, Controllers ++ Sockets).
+    Killed = [kill(It) || It <- Controllers ++ Sockets],
+    Deadline = erlang:monotonic_time(millisecond) + ?UNREAD_MS,
+    lists:foreach(fun(It) -> await(It, Deadline) end, Killed),
+    erlang:resume_process(Global),
+    ok.
+
+kill(It) ->
+    Monitor = monitor(if is_port(It) -> port; true -> process end, It),
+    exit(It, kill),
+    {It, Monitor}.
 
 %% With TLS, a process controls the connection, and another child of its supervisor owns the socket.
 sockets(Controller) when is_port(Controller) ->
