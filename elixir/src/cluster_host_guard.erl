@@ -3,9 +3,8 @@
 -module(cluster_host_guard).
 -export([enable/0, test/1, close/1, complete_mesh/1]).
 
-%% Time limit of each step before the closing.
--define(STEP_MS_MAX, 50).
 %% Time between the end of reading and the closing. A busy node may receive the order this much later than others.
+%% It also limits each other step of the closing. A shorter limit would leave a busy node reading.
 -define(UNREAD_MS, 250).
 %% Time limit for the list of the peers of a new node.
 -define(PEERS_MS_MAX, 5000).
@@ -44,8 +43,8 @@ close(Nodes) ->
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
     %% With lingering, the kernel would deliver the reports of these losses after the outage.
     Options = [{active, false}, {linger, {true, 0}}],
-    Sockets = [Socket || {ok, Found} <- each([fun() -> sockets(It) end || It <- Controllers], ?STEP_MS_MAX), Socket <- Found],
-    each([fun() -> inet:setopts(Socket, Options) end || Socket <- Sockets], ?STEP_MS_MAX),
+    Sockets = [Socket || {ok, Found} <- each([fun() -> sockets(It) end || It <- Controllers], ?UNREAD_MS), Socket <- Found],
+    each([fun() -> inet:setopts(Socket, Options) end || Socket <- Sockets], ?UNREAD_MS),
     timer:sleep(?UNREAD_MS),
     %% TLS would keep its socket for some seconds.
     Killed = [kill(It) || It <- Controllers ++ Sockets],
