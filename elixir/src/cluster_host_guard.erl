@@ -4,7 +4,7 @@
 -export([enable/0, test/1, close/1, complete_mesh/1]).
 
 %% Time between the end of reading and the closing. A busy node may receive the order this much later than others.
-%% It also limits each other step of the closing. A shorter limit would leave a busy node reading.
+%% It is also the time limit of each other step. With a shorter limit, a busy node would skip steps, and keep reading.
 -define(UNREAD_MS, 250).
 %% Time limit for the list of the peers of a new node.
 -define(PEERS_MS_MAX, 5000).
@@ -37,7 +37,7 @@ test(Timeout) ->
 %% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which hung in tests with OTP 29.0.1.
 -spec close([node()]) -> ok.
 close(Nodes) ->
-    %% Reports must not leave either: TCP may still deliver them. `global` would forward those of a peer that closes first.
+    %% If a peer closes first, `global` forwards its report over these connections, and TCP may still deliver it.
     Global = whereis(global_name_server),
     erlang:suspend_process(Global, [asynchronous]),
     Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],

@@ -306,7 +306,8 @@ impl Peers {
         self.heartbeat_interval.mul_f64(factor.clamp(1.0, INTERVAL_FACTOR_MAX))
     }
 
-    /// Whether a node with this interval relies on the failure detector, in a cluster of about this size.
+    /// Whether a node with this interval relies on the failure detector, in a cluster of this size. The margin
+    /// of a quarter allows for a sender that knows more members.
     pub(super) fn is_rare(&self, interval: Duration, members: u32) -> bool {
         interval > self.interval_for(members, FREQUENT_MEMBERS_MAX).mul_f64(1.25)
     }
