@@ -24,8 +24,8 @@ unpack() {
     ((${#new[@]} > 0)) && (cd "$state" && "${apt[@]}" download "${new[@]}") || return
     for file in "$state"/*.deb; do dpkg-deb --extract "$file" "$tools" || return; done
     rm -r "$state"
-    # Debian's start script of Erlang has a fixed directory.
-    for file in "$tools"/usr/lib/erlang/bin/erl; do
+    # Debian's two start scripts of Erlang have a fixed directory. A node starts its peers with the one in erts-*.
+    for file in "$tools"/usr/lib/erlang/{,erts-*/}bin/erl; do
         [[ ! -e $file ]] || sed -i "s|ROOTDIR=/usr/lib/erlang|ROOTDIR='$tools/usr/lib/erlang'|" "$file"
     done
 }
