@@ -2,26 +2,28 @@
 //! necessary.
 //!
 //! ```text
-//!           ┌──────── 410, list timeout, invalid event ─────────────────┐
-//!           ▼                                                           │
-//!  list ─► complete ─► watch ──(ends each minute, or with an error)──► watch
-//!   │ 403, 404           │ 403, or watches end immediately              │
-//!   ▼                    ▼                                              │
-//!  next kind of        poll: list, wait, list … ─── after a while ──────┘
-//!  object
+//!   ┌────────── 410, invalid event ──────────┐
+//!   ▼                                        │
+//!  list ──────────► complete ─────────────► watch (renewed each minute, and after an error)
+//!   │ ▲                 │                    │ 403, or watches end immediately
+//!   │ └───── wait ◄─────┘ while polling      ▼
+//!   ▼ 403, 404                              poll for a while
+//!  next kind of object
 //! ```
 //!
-//! The watch is that of `kube::runtime`, but without its backoff, which never grows while the first list
-//! fails: each attempt begins with an event that resets it. Here, only a completed operation resets the
-//! number of failures.
+//! Lists and watches come from the watcher of `kube::runtime`. To poll, its stream is dropped after the list,
+//! before it requests the watch. A [`Discover`](cluster_sdk::Discover) cannot do this, because each namespace
+//! changes between watching and polling on its own.
+//!
+//! The backoff of kube is not used, because it never grows while the first list fails: each attempt begins
+//! with an event that resets it. Here, only a completed operation resets the number of failures.
 
-mod poll;
 mod retry;
 
-use std::{pin::pin, rc::Rc, slice, time::Duration};
+use std::{rc::Rc, slice, time::Duration};
 
-use cluster_sdk::Reason;
-use futures_util::{Stream, StreamExt as _};
+use cluster_sdk::{Reason, poll_delay};
+use futures_util::{StreamExt as _, stream::BoxStream};
 use http::StatusCode;
 use kube::{
     Api, Client,
@@ -54,6 +56,8 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two attempts to use a missing permission while an alternative is in use. With the requests, a
 /// changed Role takes effect within 30 s.
 const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(25);
+/// Time between two attempts to watch if a proxy interrupts watches.
+const INTERRUPTED_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of objects in a list. 5,000 pods have 51 slices.
 const OBJECTS_MAX: usize = 100_000;
 
@@ -88,12 +92,13 @@ pub(crate) struct NamespaceClient {
     pub(crate) outcomes: UnboundedReceiver<RequestOutcome>,
 }
 
+/// Objects of a list, followed by their changes.
+type Events<O> = BoxStream<'static, watcher::Result<Event<O>>>;
+
 /// Reason why a watch ended.
 enum WatchEnd {
     /// All objects must be listed again.
     Relist,
-    /// This kind of object cannot be listed.
-    Refused(ApiError),
     /// The objects can be listed, but not watched.
     NoWatch(ApiError),
 }
@@ -148,25 +153,57 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Follows objects of one kind until everything must be listed again. Returns the error if this kind is
-    /// refused.
+    /// Follows objects of one kind, until it is time to begin again with the preferred kind and a watch.
+    /// Returns the error if this kind is refused.
     async fn follow<O: Object>(&mut self) -> Option<ApiError> {
-        if self.query.poll {
-            return self.poll::<O>(None).await;
+        let mut polls = self.query.poll;
+        let mut deadline = self.fallback.is_some().then(|| Instant::now() + PERMISSION_RETRY_INTERVAL);
+        while deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            let mut events = watcher(self.api::<O>(), self.watcher_config::<O>()).boxed();
+            let list = list(&mut events).await;
+            while let Ok(answer) = self.outcomes.try_recv() {
+                self.handle_outcome(answer);
+            }
+            match list {
+                Err(error) if self.should_recheck_refusal::<O>(&error) => self.wait_before_retry().await,
+                Err(error) if matches!(error.kind, ErrorKind::Forbidden | ErrorKind::NotFound) => {
+                    return Some(error);
+                }
+                // The token of the next page has expired, which needs no operator.
+                Err(error) if error.kind == ErrorKind::Expired && self.retry.should_recheck() => {
+                    self.wait_before_retry().await;
+                }
+                Err(error) => self.fail::<O>(&error).await,
+                Ok(objects) if self.is_inconclusive(&objects) => {
+                    return Some(ApiError::failed(Verb::List, "nothing matches"));
+                }
+                Ok(objects) if self.is_suddenly_empty(&objects) => self.wait_before_retry().await,
+                // After a problem was fixed, the watch may work again too.
+                Ok(objects) if polls && !self.query.poll && self.retry.is_failing() => {
+                    self.handle_list(objects);
+                    return None;
+                }
+                Ok(objects) if polls => {
+                    self.handle_list(objects);
+                    tokio::select! {
+                        () = sleep(poll_delay(self.query.polling_interval)) => {}
+                        () = until(deadline) => {}
+                    }
+                }
+                Ok(objects) => {
+                    self.handle_list(objects);
+                    let WatchEnd::NoWatch(error) = self.watch(events, deadline).await else { return None };
+                    polls = true;
+                    let wait = self.give_up_watching::<O>(&error);
+                    deadline.get_or_insert_with(|| Instant::now() + wait);
+                }
+            }
         }
-        match self.watch::<O>().await {
-            WatchEnd::Relist => None,
-            WatchEnd::Refused(error) => Some(error),
-            WatchEnd::NoWatch(error) => self.poll::<O>(Some(error)).await,
-        }
+        None
     }
 
-    async fn watch<O: Object>(&mut self) -> WatchEnd {
-        let mut events = pin!(watcher(self.api::<O>(), self.watcher_config::<O>()));
-        let mut listed: Vec<O> = Vec::new();
-        let mut is_listing = true;
-        // If an alternative is in use, the watch ends after a while to try the preferred kind again.
-        let again_at = self.fallback.is_some().then(|| Instant::now() + PERMISSION_RETRY_INTERVAL);
+    /// Reports the changes after a list, at most until the deadline.
+    async fn watch<O: Object>(&mut self, mut events: Events<O>, deadline: Option<Instant>) -> WatchEnd {
         loop {
             let healthy_at = self.retry.healthy_at();
             let event = tokio::select! {
@@ -180,26 +217,10 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     self.report_healthy();
                     continue;
                 }
-                () = until(again_at), if !is_listing => return WatchEnd::Relist,
-                event = next(&mut events, is_listing) => event,
+                () = until(deadline) => return WatchEnd::Relist,
+                event = next(&mut events) => event,
             };
             match event {
-                Some(Ok(Event::Init)) => {
-                    listed.clear();
-                    is_listing = true;
-                }
-                Some(Ok(Event::InitApply(object))) if listed.len() < OBJECTS_MAX => listed.push(object),
-                Some(Ok(Event::InitDone)) if self.is_inconclusive(&listed) => {
-                    return WatchEnd::Refused(ApiError::failed(Verb::List, "nothing matches"));
-                }
-                Some(Ok(Event::InitDone)) if self.is_suddenly_empty(&listed) => {
-                    self.wait_before_retry().await;
-                    return WatchEnd::Relist;
-                }
-                Some(Ok(Event::InitDone)) => {
-                    is_listing = false;
-                    self.handle_list(std::mem::take(&mut listed));
-                }
                 Some(Ok(Event::Apply(object))) if self.missing_family(slice::from_ref(&object)).is_some() => {
                     return WatchEnd::Relist;
                 }
@@ -216,17 +237,26 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                         return end;
                     }
                 }
-                Some(Ok(Event::InitApply(_))) => {
-                    let message = format!("more than {OBJECTS_MAX} objects match");
-                    self.fail::<O>(&ApiError::failed(Verb::List, message)).await;
-                    return WatchEnd::Relist;
-                }
-                None => {
-                    let message = format!("no complete list within {LIST_TIMEOUT:?}");
-                    self.fail::<O>(&ApiError::failed(Verb::List, message)).await;
+                Some(Ok(Event::Init | Event::InitApply(_) | Event::InitDone)) | None => {
                     return WatchEnd::Relist;
                 }
             }
+        }
+    }
+
+    /// Notes why the objects are polled. Returns the time until the next attempt to watch.
+    fn give_up_watching<O: Object>(&mut self, error: &ApiError) -> Duration {
+        // During a fallback, the Role that its note suggests also permits watches.
+        if self.fallback.is_none() {
+            let why = reason::polling(error, rbac_resource::<O>(), self.namespace.as_deref());
+            let interval = self.query.polling_interval;
+            self.no_watch = Some(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
+        }
+        self.retry.give_up_watching();
+        if error.kind == ErrorKind::Forbidden {
+            PERMISSION_RETRY_INTERVAL
+        } else {
+            INTERRUPTED_RETRY_INTERVAL
         }
     }
 
@@ -345,27 +375,23 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Handles an error of the watch. Returns how the watch ends, if it does.
     async fn handle_error<O: Object>(&mut self, error: ApiError) -> Option<WatchEnd> {
         self.retry.reset_healthy_at();
-        match (error.kind, error.verb) {
+        match error.kind {
             _ if self.should_recheck_refusal::<O>(&error) => {
                 self.wait_before_retry().await;
                 None
             }
-            (ErrorKind::Expired, _) => {
+            ErrorKind::Expired => {
                 if !self.retry.may_relist(Instant::now()) {
                     self.fail::<O>(&error).await;
                 }
                 Some(WatchEnd::Relist)
             }
-            (ErrorKind::InvalidEvent, _) => {
+            ErrorKind::InvalidEvent => {
                 self.fail::<O>(&error).await;
                 Some(WatchEnd::Relist)
             }
-            (ErrorKind::Forbidden | ErrorKind::NotFound, Verb::List) => Some(WatchEnd::Refused(error)),
-            (ErrorKind::Forbidden, Verb::Watch) => Some(WatchEnd::NoWatch(error)),
-            (
-                ErrorKind::Unauthenticated | ErrorKind::NotFound | ErrorKind::Unreachable | ErrorKind::Failed,
-                _,
-            ) => {
+            ErrorKind::Forbidden => Some(WatchEnd::NoWatch(error)),
+            ErrorKind::Unauthenticated | ErrorKind::NotFound | ErrorKind::Unreachable | ErrorKind::Failed => {
                 self.fail::<O>(&error).await;
                 None
             }
@@ -419,18 +445,25 @@ fn rbac_resource<O: Object>() -> RbacResource {
     RbacResource { group: O::GROUP, plural: O::PLURAL }
 }
 
-/// Returns the next event of the watch, or `None` if a list takes too long.
-async fn next<O>(
-    events: &mut (impl Stream<Item = watcher::Result<Event<O>>> + Unpin),
-    is_listing: bool,
-) -> Option<watcher::Result<Event<O>>> {
-    let event = events.next().with_subscriber(silent());
-    if is_listing { timeout(LIST_TIMEOUT, event).await.ok().flatten() } else { event.await }
+/// Returns the objects of all pages of the list.
+async fn list<O>(events: &mut Events<O>) -> Result<Vec<O>, ApiError> {
+    let mut objects = Vec::new();
+    while objects.len() <= OBJECTS_MAX {
+        let Ok(Some(event)) = timeout(LIST_TIMEOUT, next(events)).await else {
+            return Err(ApiError::failed(Verb::List, format!("no complete list within {LIST_TIMEOUT:?}")));
+        };
+        match event.map_err(|err| ApiError::of_watcher(&err))? {
+            Event::InitApply(object) => objects.push(object),
+            Event::InitDone => return Ok(objects),
+            Event::Init | Event::Apply(_) | Event::Delete(_) => {}
+        }
+    }
+    Err(ApiError::failed(Verb::List, format!("more than {OBJECTS_MAX} objects match")))
 }
 
-/// Disables the log of kube, which repeats the same warning for each failure. The strategy reports changes.
-fn silent() -> NoSubscriber {
-    NoSubscriber::default()
+/// Returns the next event. Disables the log of kube, which repeats the same warning for each failure.
+async fn next<O>(events: &mut Events<O>) -> Option<watcher::Result<Event<O>>> {
+    events.next().with_subscriber(NoSubscriber::default()).await
 }
 
 async fn until(instant: Option<Instant>) {

@@ -559,6 +559,23 @@ fn joins_all_pages_into_one_view() {
     });
 }
 
+/// The server returns 410 if the token of the next page has expired.
+#[test]
+fn an_expired_list_is_an_error_only_if_it_repeats() {
+    for poll in [false, true] {
+        simulate(async || {
+            let server = server(&["10.0.0.1"]);
+            server.fail(Fault::Status(410, None));
+            let recorder = follow(&server, &config(json!({ "poll": poll })), None);
+            recorder.until("the error", |recorder| recorder.reason().contains("410")).await;
+            let requests = server.requests().len();
+            assert!((3..=10).contains(&requests), "{requests} requests");
+            server.heal();
+            recorder.until_nodes(&[A]).await;
+        });
+    }
+}
+
 /// The view is partial until each namespace has been listed. An error in one namespace does not affect the
 /// others.
 #[test]
