@@ -425,6 +425,21 @@ impl Topology {
         Some(NodeChange::because(silent.name(), ReasonCode::Silent.because("its strategy has lost it")))
     }
 
+    /// Replaces the own time to live of a heartbeat by that of the topology, which begins now.
+    pub(crate) fn renew_heartbeat(&mut self, name: &NodeName, now: Instant) {
+        if let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat && node.ttl.is_some()) {
+            (node.reported_at, node.ttl) = (now, None);
+        }
+    }
+
+    /// Makes a node silent until its next heartbeat. Without a time to live, no further heartbeat has to arrive, so
+    /// nothing changes.
+    pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, now: Now) {
+        if self.get(name).is_some_and(|node| node.is_heartbeat && self.expires_at(node).is_some()) {
+            self.silence(&Node::new(name.clone()), now);
+        }
+    }
+
     /// Removes the nodes whose time has come. Beyond `members_max`, the nodes that have been down longest make
     /// room for others.
     pub(crate) fn remove_due(&mut self, now: Instant) -> Vec<NodeChange> {

@@ -87,6 +87,9 @@ impl Membership {
         let mut record = self.records.remove(name).unwrap_or_default();
         self.releases.reschedule(name, record.poll_timeout(), None);
         let is_watched = self.reports(name).any(|(topology, _)| topology.spec().uses_failure_detector);
+        if !is_watched {
+            self.hand_over_to_heartbeats(name, record.probe(), now);
+        }
         let heartbeats = self.reports(name).map(|(_, reported)| reported).filter(|it| it.is_heartbeat());
         let has_heartbeats = heartbeats.clone().next().is_some();
         if !is_watched && !has_heartbeats {
@@ -113,6 +116,18 @@ impl Membership {
         self.releases.reschedule(name, None, record.poll_timeout());
         self.records.insert(name.clone(), record);
         recovery
+    }
+
+    /// Rule 9, when the failure detector stops watching a member: its last result replaces the last heartbeat.
+    /// A rare heartbeat can be minutes old, and would keep a dead member up for minutes more.
+    fn hand_over_to_heartbeats(&mut self, name: &NodeName, last: Probe, now: Now) {
+        for topology in self.topologies.values_mut() {
+            match last {
+                Probe::Alive { .. } => topology.renew_heartbeat(name, now.instant),
+                Probe::Dead { .. } => topology.expire_heartbeat(name, now),
+                _ => {}
+            }
+        }
     }
 
     /// Returns what the topologies of a connector want of the connection to a node.

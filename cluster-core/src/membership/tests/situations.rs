@@ -6,7 +6,7 @@ use super::scenario::{
     Connect::{self, Beam, Tcp},
     Scenario, TTL,
 };
-use super::script::nodes;
+use super::script::{node, nodes};
 use crate::{
     event::EventKind,
     health::Health,
@@ -815,6 +815,25 @@ fn a_listed_node_has_never_run() {
     assert_eq!(cluster.count(EventKind::NodeUpdated, "b"), 0);
     cluster.use_detector(false);
     cluster.check("a b");
+}
+
+/// `b` is dead, `c` dies after the reload, and `d` lives behind a firewall that drops probes.
+#[test]
+fn a_reload_turns_the_failure_detector_off() {
+    let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1 d/1");
+    cluster.beat("");
+    let rare = ["a/1", "b/1", "c/1", "d/1"].map(|name| node(name).with_ttl(TTL * 50));
+    cluster.report(Report::Reset(View::partial(rare).with_ttl(TTL)));
+    cluster.wait(TTL.as_secs() * 2);
+    cluster.conclude("b/1 d/1", Unreachable);
+    cluster.use_detector(false);
+    cluster.wait(10);
+    cluster.check("a b:down c d:down");
+    assert_eq!(cluster.membership.snapshot().confirmed_up().count(), 3, "`/ready` does not change");
+    cluster.beat("a/1 d/1");
+    cluster.wait(TTL.as_secs() - 9);
+    cluster.check("a b:down c:down d");
+    assert_eq!((cluster.count(EventKind::NodeDown, "a"), cluster.count(EventKind::NodeUp, "b")), (0, 0));
 }
 
 #[test]
