@@ -5,10 +5,10 @@ sim: export PROPTEST_CASES ?= 1000
 sim: ## Simulate large clusters, and 1,000 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
 
-.PHONY: sim-random
-sim-random: export PROPTEST_CASES ?= 300
-sim-random: ## Simulate 300 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --test random -- --ignored sim_
+.PHONY: sim-small
+sim-small: export PROPTEST_CASES ?= 300
+sim-small: ## Simulate small clusters for a long time, and 300 clusters with random faults
+	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
 
 .PHONY: fuzz
 fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS

@@ -70,7 +70,7 @@ smoke-elixir: debug setup-tests
 
 .PHONY: test-long
 test-long: MIX_TEST_OPTIONS = --include rebar3
-test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks ec2 publishable test-as-root ## Run variations, long waits, and tests that need servers or a browser
+test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks publishable test-as-root ec2 ## Run variations, long waits, and tests that need servers or a browser
 
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
@@ -101,16 +101,23 @@ test-networks: debug ## Test the failure detector and gossip under faults of rea
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(if $(CASES),--cases $(CASES))
 
 # The plugin has its own Cargo workspace, so the other checks do not include it.
+EC2_TARGET := $(abspath $(TARGET))/ec2
+
+.PHONY: ec2-build
+ec2-build:
+	cd strategy-ec2; \
+	$(CARGO) fmt --check; \
+	$(CARGO) clippy --locked --target-dir "$(EC2_TARGET)" --all-targets -- --deny warnings; \
+	$(CARGO) test --locked --target-dir "$(EC2_TARGET)" --no-run
+
 .PHONY: ec2
-ec2: debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
+ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
 	source scripts/tools.sh; \
 	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
 	MOTO_SERVER=$$(scripts/setup/moto.sh); \
 	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
-	CARGO_TARGET_DIR=$$(realpath "$(TARGET)")/ec2; \
+	CARGO_TARGET_DIR="$(EC2_TARGET)"; \
 	cd strategy-ec2; \
-	$(CARGO) fmt --check; \
-	$(CARGO) clippy --locked --all-targets -- --deny warnings; \
 	$(CARGO) test --locked; \
 	export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=a AWS_EC2_METADATA_DISABLED=true; \
 	plugin=$$CARGO_TARGET_DIR/debug/deps/libstrategy_ec2.so; \

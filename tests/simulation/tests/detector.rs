@@ -331,7 +331,7 @@ fn five_hundred_listed_nodes_never_answer() {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_five_thousand_listed_nodes_never_answer() {
+fn sim_large_five_thousand_listed_nodes_never_answer() {
     check_absent_members(5_000);
 }
 
@@ -356,7 +356,7 @@ fn check_absent_members(count: usize) {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
+fn sim_large_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
     let mut cluster = Detectors::new(1, 1_000);
     cluster.delay = (ms(1), ms(4));
     (0..500).for_each(|node| cluster.set(node, Machine::Off));
@@ -369,7 +369,7 @@ fn sim_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reported() {
 /// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 8 GiB of memory.
 #[test]
 #[ignore = "make sim"]
-fn sim_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
+fn sim_large_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
     for size in [100_u32, 1_000, 5_000] {
         let mut cluster = Detectors::new(1, size as usize);
         let per_node = |cluster: &mut Detectors| std::mem::take(&mut cluster.sent) as f64 / f64::from(size);

@@ -35,7 +35,7 @@ fn a_cluster_replaces_its_secret_by_two_reloads() {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_a_cluster_of_50_replaces_its_secret_by_two_reloads() {
+fn sim_large_a_cluster_of_50_replaces_its_secret_by_two_reloads() {
     replace_secret(50);
 }
 
@@ -88,13 +88,13 @@ fn an_invented_node_causes_few_answers() {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_an_invented_node_causes_few_answers_of_500_daemons() {
+fn sim_large_an_invented_node_causes_few_answers_of_500_daemons() {
     check_answers_to_an_invented_node(500);
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn real_nodes_join_although_one_machine_invents_names() {
+#[ignore = "make sim-small"]
+fn sim_real_nodes_join_although_one_machine_invents_names() {
     let mut cluster = Cluster::new(1, 5, Options::default());
     cluster.run_until(seconds(1), Cluster::agrees);
     let attacker = Ipv4Addr::new(10, 9, 9, 9);
@@ -136,7 +136,7 @@ fn datagrams_per_second(hosts: usize) -> f64 {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
+fn sim_large_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
     let (few, many) = (datagrams_per_second(100), datagrams_per_second(1_000));
     println!("{few} datagrams a second with 100 nodes, {many} with 1000");
     assert!(many <= 2.0 * few, "{many} datagrams with 1000 nodes, {few} with 100");
@@ -145,7 +145,7 @@ fn sim_the_load_of_a_node_does_not_grow_with_a_thousand_nodes() {
 /// With 200 nodes, heartbeats are half as frequent, and the time-out is twice as long.
 #[test]
 #[ignore = "make sim"]
-fn sim_a_crash_is_noticed_within_the_time_out_of_the_cluster() {
+fn sim_large_a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     let mut cluster = Cluster::new(1, 200, Options::default());
     cluster.run_until(seconds(2), Cluster::agrees);
     cluster.run_for(seconds(10));
@@ -268,8 +268,8 @@ fn a_virtual_machine_is_restored_from_a_snapshot() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn a_laptop_sleeps_for_a_night() {
+#[ignore = "make sim-small"]
+fn sim_a_laptop_sleeps_for_a_night() {
     for options in [Options::default(), authenticated("s")] {
         let mut cluster = Cluster::new(1, 3, options);
         cluster.run_until(seconds(1), Cluster::agrees);
@@ -316,8 +316,8 @@ fn two_nodes_use_one_name() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn the_network_is_split_for_two_hours() {
+#[ignore = "make sim-small"]
+fn sim_the_network_is_split_for_two_hours() {
     let mut cluster = Cluster::new(1, 6, authenticated("s"));
     cluster.run_until(seconds(1), Cluster::agrees);
     cluster.split(3);
@@ -333,8 +333,8 @@ fn seeded(detects: bool) -> Options {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn nodes_join_from_one_seed_and_stay_together_after_its_end() {
+#[ignore = "make sim-small"]
+fn sim_nodes_join_from_one_seed_and_stay_together_after_its_end() {
     for detects in [false, true] {
         let mut cluster = Cluster::new(1, 12, seeded(detects));
         cluster.run_until(seconds(1), Cluster::agrees);
@@ -382,8 +382,8 @@ fn one_link_is_broken() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
+#[ignore = "make sim-small"]
+fn sim_heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     let mut cluster = Cluster::new(1, 20, Options { detects: true, ..Options::default() });
     let heartbeats_per_minute = |cluster: &mut Cluster| {
         let before = cluster.sent();
@@ -420,7 +420,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(33);
 
 /// For a moment, the two sides have heartbeats of each other, but no answers to the failure detector.
 #[test]
-fn a_node_is_cut_off_immediately_after_its_start() {
+#[ignore = "make sim-small"]
+fn sim_a_node_is_cut_off_immediately_after_its_start() {
     for mut cluster in with_rare_heartbeats() {
         let is_apart = |cluster: &Cluster| {
             let is_up = |at, host| cluster.state(at, host) == Some(MemberState::Up);
@@ -447,7 +448,8 @@ fn a_node_is_cut_off_immediately_after_its_start() {
 
 /// Only heartbeats show such a daemon which nodes live, so they must be frequent.
 #[test]
-fn a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_with_one() {
+#[ignore = "make sim-small"]
+fn sim_a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_with_one() {
     // A daemon that only answers probes looks like any other to the failure detectors.
     for (name, only_answers) in [("new@h", false), ("new@h", true), ("watcher-1@nohost", false)] {
         for mut cluster in with_rare_heartbeats() {
@@ -468,7 +470,8 @@ fn a_daemon_without_a_failure_detector_has_the_usual_time_out_next_to_daemons_wi
 }
 
 #[test]
-fn heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
+#[ignore = "make sim-small"]
+fn sim_heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
     for mut cluster in with_rare_heartbeats() {
         for name in ["new@h", "watcher-1@nohost", "watcher-2@nohost"] {
             let new = cluster.add(name);
@@ -483,8 +486,8 @@ fn heartbeats_become_rare_again_after_a_node_or_a_watcher_has_started() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn a_partition_heals_within_a_second_with_the_failure_detector() {
+#[ignore = "make sim-small"]
+fn sim_a_partition_heals_within_a_second_with_the_failure_detector() {
     for connects in [false, true] {
         let mut cluster = Cluster::new(1, 10, Options { detects: true, connects, ..authenticated("s") });
         cluster.run_for(seconds(30));
@@ -496,8 +499,8 @@ fn a_partition_heals_within_a_second_with_the_failure_detector() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn clocks_differ_by_days() {
+#[ignore = "make sim-small"]
+fn sim_clocks_differ_by_days() {
     let list = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
     [list, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().for_each(set_clocks);
 }
@@ -523,8 +526,8 @@ fn set_clocks(options: Options) {
 
 /// Departed addresses receive at most eight datagrams of each heartbeat.
 #[test]
-#[ignore = "make test-long"]
-fn a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
+#[ignore = "make sim-small"]
+fn sim_a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
     let mut cluster = Cluster::new(1, 10, seeded(false));
     cluster.run_until(seconds(1), Cluster::agrees);
     let mut unicasts = Vec::new();

@@ -250,8 +250,8 @@ fn a_dead_machine_that_is_still_connected_delays_no_dial_of_another_node() {
 /// The first nodes lose their network for a random time, and may be paused. Afterwards, resets arrive at random
 /// times, and all nodes dial. A report about another node must never cross between the two sides.
 #[test]
-#[ignore = "make test-long"]
-fn no_report_of_a_returning_node_reaches_the_other_side() {
+#[ignore = "make sim-small"]
+fn sim_no_report_of_a_returning_node_reaches_the_other_side() {
     let mut closed = 0;
     for seed in 0..300 {
         let mut random = fastrand::Rng::with_seed(seed);

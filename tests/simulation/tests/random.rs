@@ -91,13 +91,13 @@ enum MachineFault {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn the_rules_hold_in_a_few_clusters() {
+#[ignore = "make sim-small"]
+fn sim_the_rules_hold_in_a_few_clusters() {
     simulate(16, 5, 2, LAST_PHASES[0]);
 }
 
 #[test]
-#[ignore = "make sim"]
+#[ignore = "make sim-small"]
 fn sim_the_rules_hold_in_many_clusters() {
     let (nodes, minutes) = (variable("SIM_NODES", 7), variable("SIM_MINUTES", 5));
     let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into(), Duration::MAX);

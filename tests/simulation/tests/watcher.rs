@@ -43,8 +43,8 @@ fn a_watcher_reports_a_death_as_soon_as_the_members_do_and_then_the_return() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn a_watcher_receives_a_new_description_immediately_also_after_an_hour() {
+#[ignore = "make sim-small"]
+fn sim_a_watcher_receives_a_new_description_immediately_also_after_an_hour() {
     let mut cluster = clusters(40, |_, _| true).next().unwrap();
     cluster.run_for(ms(3_600_000));
     for member in 1..=40 {
