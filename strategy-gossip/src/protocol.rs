@@ -152,8 +152,10 @@ impl Protocol {
         if local.name.is_none() && local.present {
             local.name = self.local.name.clone().filter(is_watcher).or_else(watcher::random_name);
         }
-        let is_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
-        if self.local != local || is_monitored == local.monitored {
+        // The other daemons must end their rare heartbeats too. After a join, they have already done so.
+        let ends_rare = self.is_rare() && !local.monitored;
+        let was_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
+        if ends_rare || self.local != local || was_monitored == local.monitored {
             self.schedule.request(now);
         }
         self.local = local;

@@ -235,3 +235,23 @@ fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
         r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2", ".ttl": "30000"})]"#
     );
 }
+
+/// A rare heartbeat that followed would give its sender a time-out of minutes, with no failure detector behind it.
+#[test]
+fn rare_heartbeats_end_immediately_when_a_daemon_stops_its_failure_detector() {
+    let [mut one, mut other] = [named("one@h", 1, "plain"), named("other@h", 2, "plain")];
+    let set_monitored = |protocol: &mut Protocol, is_monitored, now: Now| {
+        protocol.set_local(protocol.local.clone().with_monitored(is_monitored), now.instant);
+    };
+    let mut now = now();
+    set_monitored(&mut one, true, now);
+    set_monitored(&mut other, true, now);
+    for _second in 0..60 {
+        now.instant += Duration::from_secs(1);
+        exchange([&mut one, &mut other], now);
+    }
+    assert!(one.is_rare() && other.is_rare());
+    set_monitored(&mut one, false, now);
+    exchange([&mut one, &mut other], now);
+    assert!(!other.is_rare());
+}
