@@ -170,7 +170,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     return Some(error);
                 }
                 // The token of the next page has expired, which needs no operator.
-                Err(error) if error.kind == ErrorKind::Expired && self.retry.should_recheck() => {
+                Err(error) if error.kind == ErrorKind::Expired && !self.retry.is_failing() => {
                     self.wait_before_retry().await;
                 }
                 Err(error) => self.fail::<O>(&error).await,

@@ -569,7 +569,7 @@ fn an_expired_list_is_an_error_only_if_it_repeats() {
             let recorder = follow(&server, &config(json!({ "poll": poll })), None);
             recorder.until("the error", |recorder| recorder.reason().contains("410")).await;
             let requests = server.requests().len();
-            assert!((3..=10).contains(&requests), "{requests} requests");
+            assert!((2..=3).contains(&requests), "{requests} requests");
             server.heal();
             recorder.until_nodes(&[A]).await;
         });
