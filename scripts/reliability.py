@@ -56,7 +56,7 @@ def simulations(results):
         all_times += times
         recovery = [f"{figure(times):.1f} s" for figure in (statistics.median, max)]
         rows.append([f"{len(times):,}", result["nodes"], result["minutes"], result["seed"], *recovery])
-    bars = [(f"{low} to {low + 5} s", sum(low <= time < low + 5 for time in all_times)) for low in range(0, 60, 5)]
+    bars = [(f"{low} to {low + 5} s", sum(low <= time < low + 5 for time in all_times)) for low in range(0, 65, 5)]
     picture = plot("sim", "Simulated clusters by their time to recover", bars)
     return table(["Clusters", "Nodes", "Minutes with faults", "Seed", "Median recovery", "Longest recovery"], rows) + picture
 
