@@ -658,8 +658,8 @@ fn the_table_is_complete() {
     let rows: BTreeSet<String> =
         cells.map(|cell| cell.to_lowercase().replace(',', "").replace([' ', '-'], "_")).collect();
     let tests_of = |source: &'static str| -> BTreeSet<String> {
-        let tests = source.split("#[test]\nfn ").skip(1).filter_map(|test| test.split("()").next());
-        tests.map(str::to_owned).collect()
+        let tests = source.split("]\nfn ").skip(1).filter_map(|test| test.split("()").next());
+        tests.map(|test| test.trim_start_matches("sim_").to_owned()).collect()
     };
     let mut tests = tests_of(include_str!("situations.rs"));
     tests.remove("the_table_is_complete");
