@@ -256,6 +256,11 @@ impl Topology {
                 new.push(node);
                 continue;
             };
+            let is_same_start = node.incarnation() == known.node.incarnation();
+            known.stale_until = known.stale_until.filter(|until| is_same_start && now.instant < *until);
+            if known.stale_until.is_some() && node.lease().is_some() {
+                continue;
+            }
             known.ttl = node.take_ttl();
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;

@@ -837,6 +837,49 @@ fn a_reload_turns_the_failure_detector_off() {
 }
 
 #[test]
+fn the_failure_detector_is_turned_off_during_an_outage_of_a_registry() {
+    let entries = || ["a/1", "b/1", "c/1"].map(|name| node(name).with_lease(TTL));
+    for restarts_strategy in [false, true] {
+        let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
+        cluster.beat("");
+        cluster.report(Report::Reset(View::partial(entries()).with_ttl(TTL)));
+        cluster.report(Report::Reset(View::partial([])));
+        cluster.fail("the store does not respond");
+        cluster.conclude("b/1 c/1", Unreachable);
+        if restarts_strategy {
+            cluster.restart_strategy();
+            cluster.report(Report::Reset(View::partial([])));
+        }
+        cluster.use_detector(false);
+        cluster.wait(600);
+        cluster.check("a b:down c:down");
+        cluster.beat("a/1 c/1");
+        cluster.check("a b:down c");
+        assert_eq!((cluster.count(EventKind::NodeDown, "a"), cluster.count(EventKind::NodeUp, "b")), (0, 0));
+    }
+}
+
+#[test]
+fn the_failure_detector_is_turned_off_while_a_registry_still_lists_a_dead_member() {
+    let list = |names: &str| {
+        let entries = names.split_whitespace().map(|name| node(name).with_lease(TTL));
+        Report::Reset(View::partial(entries).with_ttl(TTL))
+    };
+    let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
+    cluster.beat("");
+    cluster.report(list("a/1 b/1 c/1"));
+    cluster.conclude("a/1 b/1 c/1", Unreachable);
+    cluster.wait(2);
+    cluster.use_detector(false);
+    cluster.wait(TTL.as_secs() - 3);
+    cluster.report(list("a/1 b/1 c/2"));
+    cluster.check("a:down b:down c");
+    cluster.wait(1);
+    cluster.report(list("b/1 c/2"));
+    cluster.check("a:down b c");
+}
+
+#[test]
 fn all_machines_lose_power_and_one_returns() {
     for (connect, has_heartbeats) in [(NONE, false), (NONE, true), (Beam, false), (Beam, true)] {
         let mut cluster = Scenario::with_detector(connect, has_heartbeats, "a/1 b/1");
