@@ -434,10 +434,11 @@ impl Topology {
 
     /// Makes a dead node silent until its next heartbeat. Without a time to live or a lease, a strategy need not report
     /// a living node again, so nothing changes.
-    pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, dead_since: Instant, now: Now) {
+    pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, now: Now) {
         let has_ttl = self.get(name).is_some_and(|node| self.expires_at(node).is_some());
         let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat) else { return };
-        node.stale_until = node.node.lease().map(|lease| later(dead_since, lease));
+        // A node that is cut off from its peers may have renewed its entry until now.
+        node.stale_until = node.node.lease().map(|lease| later(now.instant, lease));
         if has_ttl || node.stale_until.is_some() {
             self.silence(&Node::new(name.clone()), now);
         }

@@ -124,7 +124,7 @@ impl Membership {
         for topology in self.topologies.values_mut() {
             match last {
                 Probe::Alive { .. } => topology.renew_heartbeat(name, now.instant),
-                Probe::Dead { since, .. } => topology.expire_heartbeat(name, since.instant, now),
+                Probe::Dead { .. } => topology.expire_heartbeat(name, now),
                 _ => {}
             }
         }

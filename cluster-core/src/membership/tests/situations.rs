@@ -837,7 +837,7 @@ fn a_reload_turns_the_failure_detector_off() {
 }
 
 #[test]
-fn the_failure_detector_is_turned_off_during_an_outage_of_a_registry() {
+fn a_reload_turns_the_failure_detector_off_during_an_outage_of_a_registry() {
     let entries = || ["a/1", "b/1", "c/1"].map(|name| node(name).with_lease(TTL));
     for restarts_strategy in [false, true] {
         let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
@@ -860,7 +860,7 @@ fn the_failure_detector_is_turned_off_during_an_outage_of_a_registry() {
 }
 
 #[test]
-fn the_failure_detector_is_turned_off_while_a_registry_still_lists_a_dead_member() {
+fn a_reload_turns_the_failure_detector_off_while_a_registry_still_lists_a_dead_member() {
     let list = |names: &str| {
         let entries = names.split_whitespace().map(|name| node(name).with_lease(TTL));
         Report::Reset(View::partial(entries).with_ttl(TTL))
@@ -871,7 +871,7 @@ fn the_failure_detector_is_turned_off_while_a_registry_still_lists_a_dead_member
     cluster.conclude("a/1 b/1 c/1", Unreachable);
     cluster.wait(2);
     cluster.use_detector(false);
-    cluster.wait(TTL.as_secs() - 3);
+    cluster.wait(TTL.as_secs() - 1);
     cluster.report(list("a/1 b/1 c/2"));
     cluster.check("a:down b:down c");
     cluster.wait(1);
