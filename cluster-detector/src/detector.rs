@@ -37,6 +37,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(4);
 const WIDENING: usize = 4;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
+/// Round of a request outside of a probe. No probe reaches it, so the reply counts for none.
+const NO_ROUND: u32 = u32::MAX;
 
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -54,9 +56,10 @@ pub struct Detector {
     watched: Option<(NodeId, Instant)>,
     /// Last digest of the predecessor.
     received_digest: Option<Digest>,
-    /// Last peer of the round robin over all peers, and of that over the dead ones.
+    /// Last peer of the round robin over all peers, and of those over the dead and the unwatched ones.
     sweep_position: NodeId,
     dead_position: NodeId,
+    unwatched_position: NodeId,
     /// Whether a dead peer has answered. Then a partition may have healed, and all dead peers are pinged.
     has_revival: bool,
     /// Messages to all members, each with the number of copies that are left.
@@ -94,6 +97,7 @@ impl Detector {
             received_digest: None,
             sweep_position: id,
             dead_position: id,
+            unwatched_position: id,
             has_revival: false,
             broadcasts: Vec::new(),
             received_at: now,
@@ -173,7 +177,8 @@ impl Detector {
     }
 
     /// Adds a member, or changes its location. A member that `is_expected` to answer, for example because it
-    /// sends heartbeats, does not wait for the first probes of the others.
+    /// sends heartbeats, does not wait for the first probes of the others. Until it answers, witnesses are queried
+    /// about it.
     pub fn set_member(&mut self, name: &NodeName, location: Location, is_expected: bool, now: Instant) {
         let id = NodeId::of(name);
         if id == self.id {
@@ -183,6 +188,7 @@ impl Detector {
             self.probes.remove(&id);
             self.unprobed.insert(id);
         }
+        self.peers.set_expected(id, is_expected);
         if is_expected {
             self.unprobed.expect(id);
         }
@@ -283,6 +289,7 @@ impl Detector {
                 self.send_ring_message(now);
                 self.repair();
             }
+            self.ask_about_unwatched();
         }
         self.finish(now);
     }
@@ -349,6 +356,9 @@ impl Detector {
             }
             Body::Nack { target, round, conclusion } => {
                 let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion));
+                if conclusion.is_some() && self.peers.unwatched().contains(&target) {
+                    self.start_probe(target);
+                }
                 if let Some(probe) = self.probes.get_mut(&target) {
                     probe.handle_witness(round);
                     if let Some(conclusion) = conclusion {
@@ -561,6 +571,21 @@ impl Detector {
         self.dead_position = dead.unwrap_or(self.id);
         self.test_port_of_unreachable(self.dead_position, ConnectionAge::New);
         self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
+    }
+
+    /// Asks a witness about the next unwatched peer. Such a peer is in no digest after its death, so nothing else
+    /// reveals a lost alert about it.
+    fn ask_about_unwatched(&mut self) {
+        let unwatched = self.peers.unwatched();
+        let next = around(unwatched, self.unwatched_position).chain(unwatched.first().copied()).next();
+        let Some(target) = next else { return };
+        self.unwatched_position = target;
+        let witnesses = self.peers.witnesses(target, |id| self.probes.contains_key(id), &mut self.random);
+        for &transport in self.transports() {
+            let to = witnesses.first().map(|&address| Endpoint { address, transport });
+            let request = Body::PingRequest { target, address: None, transport, round: NO_ROUND };
+            self.send(to.into_iter().collect(), request);
+        }
     }
 
     /// Follows a change of the ring, starts waiting probes, and schedules the next round.

@@ -13,7 +13,7 @@
 //! 5. The conclusion is sent to all members as an *alert*, as in [Rapid]. Each verifies it before it reports
 //!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip.
 //! 6. Each message has a digest of the living members. A difference from the predecessor reveals a lost
-//!    alert, or member lists that differ.
+//!    alert, or member lists that differ. Witnesses are queried in turn about members that are up without an answer.
 //! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
 //!    later one answers, as in memberlist.
 //! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only

@@ -35,6 +35,8 @@ pub(crate) struct Peer {
     /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
     pub(crate) is_restored: bool,
     pub(crate) connection: ConnectionAge,
+    /// Whether the member is up, for example by its heartbeats.
+    is_expected: bool,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
@@ -57,6 +59,7 @@ pub(crate) struct Peers {
     all: BTreeMap<NodeId, Peer>,
     alive: BTreeSet<NodeId>,
     dead: BTreeSet<NodeId>,
+    unwatched: BTreeSet<NodeId>,
     digest: Digest,
     /// Number of peers at each address.
     hosts: BTreeMap<IpAddr, usize>,
@@ -73,6 +76,10 @@ impl Peer {
 
     pub(crate) fn is_dead(&self) -> bool {
         self.liveness.is_some_and(Liveness::is_dead)
+    }
+
+    fn is_unwatched(&self) -> bool {
+        self.is_expected && self.liveness == Some(Liveness::Unanswered)
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {
@@ -242,6 +249,7 @@ impl Peers {
             has_left: false,
             is_restored: false,
             connection: ConnectionAge::Old,
+            is_expected: false,
             liveness: None,
             version: 0,
         })
@@ -251,6 +259,19 @@ impl Peers {
         self.set_liveness(id, Liveness::Unanswered, 0);
         self.release_hosts(id);
         self.all.remove(&id);
+        self.unwatched.remove(&id);
+    }
+
+    /// Returns the peers that are expected to answer, and whose probes have ended without any answer.
+    pub(crate) fn unwatched(&self) -> &BTreeSet<NodeId> {
+        &self.unwatched
+    }
+
+    pub(crate) fn set_expected(&mut self, id: NodeId, is_expected: bool) {
+        if let Some(peer) = self.all.get_mut(&id) {
+            peer.is_expected = is_expected;
+            include(&mut self.unwatched, id, peer.is_unwatched());
+        }
     }
 
     /// Sets the liveness of a peer, and the version of its description if it is alive. Returns whether either
@@ -265,14 +286,18 @@ impl Peers {
         peer.set_connected(peer.connection != ConnectionAge::None);
         // The node may run on without its daemon.
         peer.is_guarded &= liveness != Liveness::Stopped;
-        for (set, is_in) in [(&mut self.alive, peer.is_alive()), (&mut self.dead, peer.is_dead())] {
-            if is_in {
-                set.insert(id);
-            } else {
-                set.remove(&id);
-            }
-        }
+        include(&mut self.alive, id, peer.is_alive());
+        include(&mut self.dead, id, peer.is_dead());
+        include(&mut self.unwatched, id, peer.is_unwatched());
         true
+    }
+}
+
+fn include(set: &mut BTreeSet<NodeId>, id: NodeId, is_in: bool) {
+    if is_in {
+        set.insert(id);
+    } else {
+        set.remove(&id);
     }
 }
 

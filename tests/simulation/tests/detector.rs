@@ -252,6 +252,22 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
 }
 
 #[test]
+fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_witness() {
+    for mut cluster in clusters(&[3, 5, 40]) {
+        cluster.blocked.extend((0..40).map(|node| (node, 1)));
+        cluster.set(1, Machine::Killed);
+        cluster.set(1, Machine::Running);
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(10_000));
+        cluster.findings.clear();
+        cluster.blocked.clear();
+        cluster.run_until(ms(3_000), |cluster| !conclusions(cluster).is_empty());
+        cluster.run_for(ms(10_000));
+        assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+    }
+}
+
+#[test]
 fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
     type IsBlocked = fn(usize, usize) -> bool;
     let faults: [IsBlocked; 4] =
