@@ -100,7 +100,7 @@ def parse_arguments():
     option("--serf", "serf", "the program of Serf")
     option("--results", target / "bench/failure-detection.jsonl", "raw results; the logs are next to them", type=path)
     option("--plot", ROOT / "docs/images/failure-detection.svg", "file of the plot", type=path)
-    for step, seconds in dict(rest=20, link=40, busy=20, loss=300, split=90).items():
+    for step, seconds in dict(rest=80, link=40, busy=20, loss=300, split=90).items():
         option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
     option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
     option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")

@@ -53,7 +53,7 @@ def start_all(cluster):
 
 
 def rest(cluster, options):
-    # Serf retransmits the joins for some seconds.
+    # Serf retransmits the joins for some seconds, and the heartbeats of gossip stay frequent.
     cluster.wait(options.rest_seconds / 2)
     began, before = now(), (*cluster.network.packets(), cluster.cpu_seconds())
     cluster.wait(options.rest_seconds)
