@@ -477,6 +477,10 @@ impl Detector {
             };
             let is_alerting = peer.is_alive() && probe.is_alerting() && self.sweep.is_none();
             self.probes.remove(&id);
+            // The death of a later start is a change, even with the same conclusion.
+            if peer.is_dead() && !peer.has_died(incarnation) {
+                self.peers.set_liveness(id, Liveness::Unanswered, 0);
+            }
             if let Some(peer) = self.peers.get_mut(id) {
                 peer.incarnation = incarnation;
             }

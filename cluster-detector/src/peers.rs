@@ -79,7 +79,12 @@ impl Peer {
     }
 
     fn is_unwatched(&self) -> bool {
-        self.is_expected && self.liveness == Some(Liveness::Unanswered)
+        self.is_expected && self.liveness.is_some() && !self.is_alive()
+    }
+
+    /// Whether this start is known to be dead, or a later one.
+    pub(crate) fn has_died(&self, incarnation: Option<u64>) -> bool {
+        self.is_dead() && incarnation <= self.incarnation
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {
@@ -186,7 +191,8 @@ impl Peers {
 
     /// Whether the conclusion of another observer is news about the current start of a peer.
     pub(crate) fn applies(&self, target: NodeId, conclusion: Conclusion) -> bool {
-        let is_news = |peer: &Peer| !peer.is_dead() && !peer.supersedes(conclusion.incarnation);
+        let is_news =
+            |peer: &Peer| !peer.has_died(conclusion.incarnation) && !peer.supersedes(conclusion.incarnation);
         conclusion.liveness.is_dead() && self.get(target).is_some_and(is_news)
     }
 
@@ -262,7 +268,7 @@ impl Peers {
         self.unwatched.remove(&id);
     }
 
-    /// Returns the peers that are expected to answer, and whose probes have ended without any answer.
+    /// Returns the peers that are expected to answer, and do not. An earlier start of them may be dead.
     pub(crate) fn unwatched(&self) -> &BTreeSet<NodeId> {
         &self.unwatched
     }

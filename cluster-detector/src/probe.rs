@@ -170,8 +170,9 @@ impl Probe {
         let is_witnessed = self.witnessed >= self.required;
         if !peer.is_alive() {
             // Only a peer that has answered can be found dead. An answer to another observer is enough.
-            let conclusion =
-                self.hearsay.filter(|_| self.witnessed >= VERIFICATION_ROUNDS && !peer.is_dead());
+            let conclusion = self
+                .hearsay
+                .filter(|it| self.witnessed >= VERIFICATION_ROUNDS && !peer.has_died(it.incarnation));
             let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
             let conclusion = conclusion.map(|it| (it.liveness, it.incarnation));
             // The daemon of the peer may restart together with the local one.

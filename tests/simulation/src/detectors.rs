@@ -160,7 +160,8 @@ impl Detectors {
         Detector::new(options, Description::new(Node::new(name.clone()), false), self.origin + self.now)
     }
 
-    fn introduce(&mut self, node: usize, member: usize) {
+    /// Gives a daemon a member that is up, as a heartbeat does.
+    pub fn introduce(&mut self, node: usize, member: usize) {
         let name = self.nodes[member].name.clone();
         self.nodes[node].detector.set_member(
             &name,
@@ -204,6 +205,14 @@ impl Detectors {
         for input in waiting.into_iter().chain([Input::Timeout]) {
             self.plan(Duration::ZERO, node, input);
         }
+    }
+
+    /// Starts a daemon whose node has an incarnation.
+    pub fn start_as(&mut self, node: usize, incarnation: u64) {
+        self.set(node, Machine::Running);
+        let started = Node::new(self.nodes[node].name.clone()).with_incarnation(incarnation);
+        self.nodes[node].detector.set_local(Description::new(started, false), self.origin + self.now);
+        self.follow(node);
     }
 
     /// Restarts a daemon with its saved state, in which all nodes are up.
@@ -436,6 +445,15 @@ impl Detectors {
                     let Simulated { detector, guard, .. } = &mut self.nodes[node];
                     guard.iter_mut().for_each(|it| it.handle_conclusion(detector, observation.liveness()));
                     let subject = name.host().parse().unwrap_or_default();
+                    // As in a daemon, a dead member is not expected to answer.
+                    if observation.liveness().is_dead() {
+                        detector.set_member(
+                            &name,
+                            Location::at(address(subject).ip()),
+                            false,
+                            self.origin + self.now,
+                        );
+                    }
                     self.findings.push(Finding {
                         at: self.now,
                         observer: node,

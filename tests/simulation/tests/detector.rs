@@ -268,6 +268,26 @@ fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_
 }
 
 #[test]
+fn the_death_of_an_earlier_start_does_not_hide_that_of_a_start_that_answered_only_others() {
+    for mut cluster in clusters(&[3, 5, 40]) {
+        for incarnation in [1, 2] {
+            cluster.start_as(0, incarnation);
+            cluster.introduce(1, 0);
+            cluster.run_for(ms(3_000));
+            cluster.set(0, Machine::Off);
+            cluster.run_for(ms(10_000));
+            cluster.blocked.extend((0..40).map(|node| (node, 1)));
+        }
+        cluster.findings.clear();
+        cluster.blocked.clear();
+        cluster.run_until(ms(3_000), |cluster| cluster.findings.iter().any(|it| it.subject == 0));
+        cluster.run_for(ms(10_000));
+        assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+        assert_eq!(cluster.findings.iter().filter(|it| it.subject == 0).count(), 1);
+    }
+}
+
+#[test]
 fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
     type IsBlocked = fn(usize, usize) -> bool;
     let faults: [IsBlocked; 4] =
