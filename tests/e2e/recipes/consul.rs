@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::{
     Process, free_port,
     http::{Client, Request},
-    now, tied,
+    now, tied, wait_until,
 };
 
 use crate::harness::{
@@ -20,6 +20,8 @@ use crate::harness::{
 const ADMIN: &str = "root";
 const SERVER: u16 = 8500;
 const AGENT: u16 = 8501;
+const STARTED: &str = "Synced node info";
+const RESTARTS_MAX: usize = 3;
 const STAYING: &str = "shop-1@127.0.0.1";
 
 /// Instance of the service `shop` at a dynamic port.
@@ -34,9 +36,18 @@ fn start_consul(arguments: &[&str], settings: &str) -> Process {
         "disable_update_check = true\nprimary_datacenter = \"dc1\"\n\
          acl {{ enabled = true, default_policy = \"deny\", tokens {{ master = \"{ADMIN}\", agent = \"{ADMIN}\" }} }}"
     );
-    let consul =
-        Process::start(tied("consul").arg("agent").args(arguments).args(["-hcl", &common, "-hcl", settings]));
-    consul.wait_line("Synced node info");
+    let start = || {
+        Process::start(tied("consul").arg("agent").args(arguments).args(["-hcl", &common, "-hcl", settings]))
+    };
+    let mut consul = start();
+    // In rare cases, Consul 1.7.3 crashes during its start.
+    for _ in 0..RESTARTS_MAX {
+        wait_until("the start of Consul", || consul.ended().is_some() || consul.log().contains(STARTED));
+        if consul.log().contains("panic: runtime error") {
+            consul = start();
+        }
+    }
+    consul.wait_line(STARTED);
     consul
 }
 
