@@ -1,7 +1,7 @@
 //! Reports of a strategy, compared with the known nodes. A report is checked completely before it changes
 //! anything.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
@@ -13,7 +13,7 @@ use crate::{
     name::{NodeName, TopologyName},
     node::{Node, NodeError, NodeRef},
     reason::Reason,
-    time::Now,
+    time::{Now, later},
     view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
 };
 
@@ -257,8 +257,9 @@ impl Topology {
                 continue;
             };
             let is_same_start = node.incarnation() == known.node.incarnation();
-            known.stale_until = known.stale_until.filter(|until| is_same_start && now.instant < *until);
-            if known.stale_until.is_some() && node.lease().is_some() {
+            let is_stale = |at: &Instant| node.lease().is_some_and(|lease| now.instant < later(*at, lease));
+            known.dead_at = known.dead_at.filter(|at| is_same_start && is_stale(at));
+            if known.dead_at.is_some() {
                 continue;
             }
             known.ttl = node.take_ttl();

@@ -31,8 +31,9 @@ pub(crate) struct ReportedNode {
     pub(super) reported_at: Instant,
     /// Own time to live of that report: see [`Node::with_ttl`].
     pub(super) ttl: Option<Duration>,
-    /// Until when a registry may still report the entry of a dead node: see [`Node::with_lease`].
-    pub(super) stale_until: Option<Instant>,
+    /// When the node was last known to be dead. A registry reports its entry for one more lease: see
+    /// [`Node::with_lease`].
+    pub(super) dead_at: Option<Instant>,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
     pub(super) status: Status,
@@ -103,7 +104,7 @@ impl ReportedNode {
             since,
             reported_at,
             ttl,
-            stale_until: None,
+            dead_at: None,
             parts,
             status: Status::Confirmed,
             removed_at: None,

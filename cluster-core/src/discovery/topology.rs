@@ -286,12 +286,19 @@ impl Topology {
     }
 
     /// Adds a node from before the restart of the daemon.
-    pub(crate) fn restore(&mut self, node: Node, since: SystemTime, is_silent: bool, now: Now) {
+    pub(crate) fn restore(
+        &mut self,
+        node: Node,
+        since: SystemTime,
+        silent_since: Option<SystemTime>,
+        now: Now,
+    ) {
         let name = node.name().clone();
-        let absence = if is_silent { Absence::Silent } else { Absence::Restored };
+        let absence = if silent_since.is_some() { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
         let reported = ReportedNode::new(node, self.spec.has_heartbeats, Parts::MAX, now);
-        self.nodes.insert(name.clone(), ReportedNode { since, status, ..reported });
+        let dead_at = silent_since.and_then(|wall| now.instant_before(wall));
+        self.nodes.insert(name.clone(), ReportedNode { since, dead_at, status, ..reported });
         self.unconfirmed.insert(name);
         self.has_answered = true;
     }
@@ -438,8 +445,8 @@ impl Topology {
         let has_ttl = self.get(name).is_some_and(|node| self.expires_at(node).is_some());
         let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat) else { return };
         // A node that is cut off from its peers may have renewed its entry until now.
-        node.stale_until = node.node.lease().map(|lease| later(now.instant, lease));
-        if has_ttl || node.stale_until.is_some() {
+        node.dead_at = Some(now.instant);
+        if has_ttl || node.node.lease().is_some() || node.absence() == Some(Absence::Restored) {
             self.silence(&Node::new(name.clone()), now);
         }
     }

@@ -214,6 +214,12 @@ impl Scenario {
         self.run();
     }
 
+    /// The daemon restarts with a configuration that has no failure detector.
+    pub(super) fn restart_without_detector(&mut self) {
+        self.has_detector = false;
+        self.restart();
+    }
+
     /// The daemon restarts, and does not know its members.
     pub(super) fn restart_without_state(&mut self) {
         let Self { reachable, begin, passed, .. } = std::mem::replace(self, Self::new(self.connect));

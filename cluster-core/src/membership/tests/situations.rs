@@ -859,24 +859,44 @@ fn a_reload_turns_the_failure_detector_off_during_an_outage_of_a_registry() {
     }
 }
 
+/// Returns the report of a registry with these entries.
+fn registry(names: &str) -> Report {
+    let entries = names.split_whitespace().map(|name| node(name).with_lease(TTL));
+    Report::Reset(View::partial(entries).with_ttl(TTL))
+}
+
 #[test]
 fn a_reload_turns_the_failure_detector_off_while_a_registry_still_lists_a_dead_member() {
-    let list = |names: &str| {
-        let entries = names.split_whitespace().map(|name| node(name).with_lease(TTL));
-        Report::Reset(View::partial(entries).with_ttl(TTL))
-    };
     let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
     cluster.beat("");
-    cluster.report(list("a/1 b/1 c/1"));
+    cluster.report(registry("a/1 b/1 c/1"));
     cluster.conclude("a/1 b/1 c/1", Unreachable);
     cluster.wait(2);
     cluster.use_detector(false);
     cluster.wait(TTL.as_secs() - 1);
-    cluster.report(list("a/1 b/1 c/2"));
+    cluster.report(registry("a/1 b/1 c/2"));
     cluster.check("a:down b:down c");
     cluster.wait(1);
-    cluster.report(list("b/1 c/2"));
+    cluster.report(registry("b/1 c/2"));
     cluster.check("a:down b c");
+}
+
+#[test]
+fn a_daemon_restarts_without_the_failure_detector_while_a_registry_still_lists_a_dead_member() {
+    for reloads_first in [false, true] {
+        let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
+        cluster.beat("");
+        cluster.report(registry("a/1 b/1 c/1"));
+        cluster.conclude("a/1 b/1 c/1", Unreachable);
+        cluster.use_detector(!reloads_first);
+        cluster.restart_without_detector();
+        cluster.check("a:down b:down c:down");
+        cluster.report(registry("a/1 b/1 c/2"));
+        cluster.check("a:down b:down c");
+        cluster.wait(TTL.as_secs());
+        cluster.report(registry("b/1 c/2"));
+        cluster.check("a:down b c");
+    }
 }
 
 #[test]
