@@ -490,8 +490,9 @@ impl Protocol {
             return transmits;
         }
         let mut messages = Vec::new();
-        // While heartbeats are rare, each member has a daemon. Only a new node may need the copy for libcluster.
-        let has_copy = (!self.is_rare() || self.schedule.is_requested()) && !self.is_watcher();
+        // While the members are monitored, each has a daemon. Only a new node may need the copy for libcluster.
+        let has_only_daemons = self.local.monitored && !self.schedule.is_initial();
+        let has_copy = (!has_only_daemons || self.schedule.is_requested()) && !self.is_watcher();
         if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
             let learned = self.destinations.for_heartbeat(now.instant);
             messages.push((self.heartbeat(), learned));

@@ -47,9 +47,14 @@ impl Schedule {
         }
     }
 
+    /// Whether the next heartbeat is one of the [`INITIAL_HEARTBEATS`].
+    pub(super) fn is_initial(&self) -> bool {
+        self.regular_count < INITIAL_HEARTBEATS
+    }
+
     /// Whether the heartbeats may become rare.
     pub(super) fn is_settled(&self) -> bool {
-        self.regular_count >= INITIAL_HEARTBEATS && self.frequent_until.is_none()
+        !self.is_initial() && self.frequent_until.is_none()
     }
 
     /// Keeps the heartbeats frequent, at least until this time.

@@ -395,6 +395,13 @@ fn sim_heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
         (20..40).contains(&heartbeats_per_minute(&mut cluster)),
         "one in two seconds, without a copy for libcluster"
     );
+    cluster.restart_daemon(0);
+    cluster.run_for(seconds(1));
+    let before = cluster.sent();
+    cluster.run_for(seconds(9));
+    let sent = cluster.sent() - before;
+    assert!((40..110).contains(&sent), "{sent}: one of each node in 2.5 s, without a copy for libcluster");
+    cluster.run_for(seconds(60));
     // A node with libcluster does not answer, so it is down after the usual time-out.
     for _ in 0..5 {
         invent(&mut cluster, Ipv4Addr::new(10, 9, 9, 9), "libcluster@h");
