@@ -62,6 +62,8 @@ pub struct Detectors {
     pub findings: Vec<Finding>,
     /// Number of datagrams that were sent.
     pub sent: u64,
+    /// Largest number of datagrams that a daemon has sent for one input. It answers nothing in that time.
+    pub burst_max: u64,
     /// Connections between the nodes, which only guards change.
     pub erlang: Erlang,
     /// Outputs of the guards, other than tests: time since the start, node and output.
@@ -117,6 +119,7 @@ impl Detectors {
             without_udp: BTreeSet::new(),
             findings: Vec::new(),
             sent: 0,
+            burst_max: 0,
             erlang: Erlang::default(),
             decisions: Vec::new(),
             timeout,
@@ -256,6 +259,15 @@ impl Detectors {
             self.follow(node);
         }
         self.run_for(Duration::from_secs(1));
+    }
+
+    /// Ends a daemon after its leave message.
+    pub fn leave(&mut self, node: usize) {
+        let mut description = Description::new(Node::new(self.nodes[node].name.clone()).with_left(), false);
+        description.is_guarded = self.nodes[node].guard.is_some();
+        self.nodes[node].detector.set_local(description, self.origin + self.now);
+        self.follow(node);
+        self.set(node, Machine::Killed);
     }
 
     /// Removes a member from the list of one daemon.
@@ -414,11 +426,13 @@ impl Detectors {
 
     fn follow(&mut self, node: usize) {
         self.follow_guard(node);
+        let sent_before = self.sent;
         while let Some(output) = self.nodes[node].detector.poll_output() {
             match output {
                 Output::Send(destinations, message) => {
                     for to in destinations {
                         self.sent += 1;
+                        self.burst_max = self.burst_max.max(self.sent - sent_before);
                         let (other, from) = (number(to.address), Endpoint { address: address(node), ..to });
                         let is_dropped = to.address.port() != PORT
                             || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))

@@ -161,6 +161,19 @@ fn a_paused_member_delays_the_closing_until_it_continues() {
     }
 }
 
+/// In a rollback, the next start has no daemon. It is connected before the detector finds that.
+#[test]
+fn a_node_whose_daemon_has_just_left_prevents_the_closing() {
+    for (seed, cut_off) in SEEDS.zip([0..1, 1..2].into_iter().cycle()) {
+        let mut cluster = guarded(seed, 4, ms(0));
+        cluster.leave(0);
+        cluster.run_for(ms(10));
+        cluster.cut_off(cut_off);
+        cluster.run_for(ms(30_000));
+        assert_eq!(closings(&cluster, &(0..4)), []);
+    }
+}
+
 #[test]
 fn a_node_without_a_guard_prevents_the_closing() {
     for (dead, reason) in [
