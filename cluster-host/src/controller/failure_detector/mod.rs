@@ -229,11 +229,11 @@ impl FailureDetector {
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 name = self.hosts.next() => self.locate(&name),
-                Some(joined) = self.port_tests.join_next() => {
-                    if let (Ok((id, Some(port))), Some(detector)) = (joined, &mut self.detector) {
-                        detector.handle_port(id, port);
-                    }
-                }
+                Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
+            }
+            // On a busy machine, each pass ends a round. So all evidence that waits must come first.
+            while let Some(joined) = self.port_tests.try_join_next() {
+                self.handle_port(joined.ok());
             }
             let is_flooded = self.network.receive(|from, message| {
                 if let Some(detector) = &mut self.detector {
@@ -254,9 +254,16 @@ impl FailureDetector {
             if now >= self.refresh_at {
                 self.refresh(now);
             }
-            if is_flooded {
+            // The tests of ports are tasks, which may share this thread.
+            if is_flooded || !self.port_tests.is_empty() {
                 tokio::task::yield_now().await;
             }
+        }
+    }
+
+    fn handle_port(&mut self, result: Option<(NodeId, Option<PortState>)>) {
+        if let (Some((id, Some(port))), Some(detector)) = (result, &mut self.detector) {
+            detector.handle_port(id, port);
         }
     }
 

@@ -19,8 +19,8 @@ pub(super) struct Network {
     sockets: Sockets,
     streams: Streams,
     pub(super) sessions: Sessions,
-    /// Datagram that has arrived by TCP.
-    streamed: Option<(SocketAddr, Vec<u8>)>,
+    /// Datagrams that have arrived by TCP.
+    streamed: Vec<(SocketAddr, Vec<u8>)>,
     /// Whether connections are accepted. After an error, such as too many open files, they wait for
     /// [`Network::retain`].
     is_accepting: bool,
@@ -36,14 +36,21 @@ impl Network {
         counters: Option<Arc<Counters>>,
     ) -> Self {
         let sessions = Sessions::new(cluster, public_port, fastrand::u64(..));
-        Self { sockets, streams: Streams::new(), sessions, streamed: None, is_accepting: true, counters }
+        Self {
+            sockets,
+            streams: Streams::new(),
+            sessions,
+            streamed: Vec::new(),
+            is_accepting: true,
+            counters,
+        }
     }
 
     /// Waits until [`Network::receive`] may have a message. It is cancel safe.
     pub(super) async fn ready(&mut self) {
         tokio::select! {
             _ready = self.sockets.udp.readable() => {}
-            streamed = self.streams.next() => self.streamed = Some(streamed),
+            () = self.streams.receive(&mut self.streamed) => {}
             accepted = self.sockets.tcp.accept(), if self.is_accepting => self.accept(accepted),
         }
     }
@@ -57,7 +64,7 @@ impl Network {
 
     /// Passes on the messages that wait. Returns whether there may be more.
     pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, Message)) -> bool {
-        if let Some((from, datagram)) = self.streamed.take() {
+        for (from, datagram) in std::mem::take(&mut self.streamed) {
             self.open(Endpoint::tcp(from), &datagram, &mut handle);
         }
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];

@@ -67,11 +67,11 @@ impl Streams {
         self.queues.get(&to).is_some_and(|queue| queue.try_send(datagram).is_ok())
     }
 
-    /// Waits for a datagram. It is cancel safe.
-    pub(super) async fn next(&mut self) -> Received {
+    /// Waits for a datagram, and appends all that have arrived. It is cancel safe.
+    pub(super) async fn receive(&mut self, datagrams: &mut Vec<Received>) {
         loop {
             tokio::select! {
-                Some(received) = self.received.1.recv() => return received,
+                _count = self.received.1.recv_many(datagrams, QUEUED_MAX) => return,
                 Some(Ok(address)) = self.tasks.join_next() => {
                     if self.queues.get(&address).is_some_and(mpsc::Sender::is_closed) {
                         self.queues.remove(&address);
