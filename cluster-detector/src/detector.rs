@@ -9,19 +9,23 @@ use std::{
 use cluster_core::{Liveness, NodeName, Observation};
 use cluster_datagram::Endpoint;
 
-use self::watcher::{Sweep, Watchers};
+use self::{
+    sending::Broadcasts,
+    watcher::{Sweep, Watchers},
+};
 use crate::{
     budget::Unprobed,
     digest::Digest,
-    message::{Body, Conclusion, Description, Message, NodeId},
+    message::{Alert, Body, Conclusion, Description, Message, NodeId},
     options::Options,
     output::Output,
-    peers::{ConnectionAge, Peer, Peers, WITNESSES, around},
+    peers::{Peer, Peers, WITNESSES, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
 };
 
 mod connections;
+mod repair;
 mod sending;
 mod watcher;
 mod watching;
@@ -37,8 +41,9 @@ const GRACE_PERIOD: Duration = Duration::from_secs(4);
 const WIDENING: usize = 4;
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
-/// Round of a request outside of a probe. No probe reaches it, so the reply counts for none.
-const NO_ROUND: u32 = u32::MAX;
+/// Maximum number of ports that are tested in a [`RING_INTERVAL`] to verify the conclusions of others. Each test
+/// occupies a socket, and hundreds of machines can fail together.
+const VERIFIED_PORTS_MAX: u32 = 32;
 
 /// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -50,6 +55,8 @@ pub struct Detector {
     pub(crate) peers: Peers,
     probes: BTreeMap<NodeId, Probe>,
     unprobed: Unprobed,
+    /// Number of tests that count for [`VERIFIED_PORTS_MAX`].
+    verified_ports: u32,
     /// End of the time in which TCP is used too.
     tcp_until: Option<Instant>,
     /// Predecessor in the ring, and the time at which its ring message is late.
@@ -62,8 +69,7 @@ pub struct Detector {
     unwatched_position: NodeId,
     /// Whether a dead peer has answered. Then a partition may have healed, and all dead peers are pinged.
     has_revival: bool,
-    /// Messages to all members, each with the number of copies that are left.
-    broadcasts: Vec<(Body, u8)>,
+    broadcasts: Broadcasts,
     /// Time of the last message of any node.
     pub(crate) received_at: Instant,
     /// Number of rounds since then.
@@ -92,6 +98,7 @@ impl Detector {
             peers: Peers::default(),
             probes: BTreeMap::new(),
             unprobed: Unprobed::default(),
+            verified_ports: 0,
             tcp_until: None,
             watched: None,
             received_digest: None,
@@ -99,7 +106,7 @@ impl Detector {
             dead_position: id,
             unwatched_position: id,
             has_revival: false,
-            broadcasts: Vec::new(),
+            broadcasts: Broadcasts::default(),
             received_at: now,
             silent_rounds: 0,
             watchers: Watchers::default(),
@@ -169,9 +176,8 @@ impl Detector {
         local.revision = self.local.revision;
         if local != self.local {
             local.revision.number = local.revision.number.saturating_add(1);
-            self.broadcasts.retain(|(body, _)| !matches!(body, Body::Ack { .. }));
-            (self.version, self.local) = (local.version(), local.clone());
-            self.broadcast(Body::Ack { description: local, relay_to: None });
+            (self.version, self.local) = (local.version(), local);
+            self.broadcast_description();
             self.finish(now);
         }
     }
@@ -281,7 +287,7 @@ impl Detector {
         }
         self.probe_late_members(now);
         if self.ring_message_at <= now {
-            self.ring_message_at = now + RING_INTERVAL;
+            (self.ring_message_at, self.verified_ports) = (now + RING_INTERVAL, 0);
             if self.sweep.is_some() {
                 self.ping_in_turn(now);
             } else {
@@ -366,14 +372,16 @@ impl Detector {
                     }
                 }
             }
-            Body::Alert { target, conclusion } => {
-                if self.peers.applies(target, conclusion) {
-                    let is_new = !self.probes.contains_key(&target);
-                    self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
-                    if is_new {
-                        self.send_pings(target);
-                    }
-                }
+            Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert)),
+        }
+    }
+
+    fn handle_alert(&mut self, Alert { target, conclusion }: Alert) {
+        if self.peers.applies(target, conclusion) {
+            let is_new = !self.probes.contains_key(&target);
+            self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
+            if is_new {
+                self.send_pings(target);
             }
         }
     }
@@ -461,9 +469,6 @@ impl Detector {
         // A daemon that is cut off concludes about all peers in one round. Otherwise, its list would first shrink.
         self.silent_rounds = self.silent_rounds.saturating_add(1);
         let is_cut_off = self.silent_rounds >= grace_rounds;
-        for (body, copies) in std::mem::take(&mut self.broadcasts) {
-            self.send_copy(body, copies);
-        }
         for id in Vec::from_iter(self.probes.keys().copied()) {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.next_round();
@@ -487,9 +492,11 @@ impl Detector {
             let dead = Observation::Dead { conclusion: liveness, incarnation };
             self.observe(id, liveness, 0, if liveness.is_dead() { dead } else { Observation::Unanswered });
             if is_alerting {
-                self.broadcast(Body::Alert { target: id, conclusion: Conclusion { liveness, incarnation } });
+                self.broadcasts
+                    .add_alert(Alert { target: id, conclusion: Conclusion { liveness, incarnation } });
             }
         }
+        self.send_broadcasts();
         if std::mem::take(&mut self.has_revival) {
             self.ping_once(&Vec::from_iter(self.peers.dead().iter().copied()));
         }
@@ -514,7 +521,10 @@ impl Detector {
         let mut destinations =
             peer.route.destinations(self.options.port, probe.search(peer.is_alive(), shares_machine));
         let Some(&address) = destinations.first() else { return };
-        if probe.needs_connection(is_expected) {
+        let verifies_port =
+            peer.is_alive() && probe.verifies_port() && self.verified_ports < VERIFIED_PORTS_MAX;
+        self.verified_ports += u32::from(verifies_port);
+        if verifies_port || probe.needs_connection(is_expected) {
             self.outputs.push_back(Output::Connect(id, address));
         }
         if !probe.sends_pings() {
@@ -550,46 +560,6 @@ impl Detector {
         let successor = around(self.peers.alive(), self.id).next().filter(|_| has_reception);
         let address = successor.and_then(|id| self.peers.get(id)?.route.address());
         self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Ring);
-    }
-
-    /// Finds what ring messages and alerts do not show: peers that answer again, and lost messages. Each step
-    /// has a constant number of messages.
-    fn repair(&mut self) {
-        let own = self.digest();
-        let other = self.received_digest.filter(|other| *other != own);
-        let disputed = other.and_then(|other| self.peers.ids().find(|id| own.differs_only_in(other, id.0)));
-        self.sweep_position = self.peers.next(self.sweep_position).unwrap_or(self.id);
-        let swept = self.peers.get(self.sweep_position);
-        let is_probed_in_turn = swept.is_some_and(|peer| !peer.is_dead() && peer.liveness().is_some());
-        let is_silent =
-            swept.is_some_and(|peer| peer.liveness() == Some(Liveness::Unanswered) || peer.route.lacks_udp());
-        // If the lists differ in several members, some may have no observer. They are probed in turn, as in
-        // SWIM.
-        if let Some(id) =
-            disputed.or_else(|| (other.is_some() && is_probed_in_turn).then_some(self.sweep_position))
-        {
-            self.start_probe(id);
-        }
-        let dead =
-            around(self.peers.dead(), self.dead_position).chain(self.peers.dead().first().copied()).next();
-        self.dead_position = dead.unwrap_or(self.id);
-        self.test_port_of_unreachable(self.dead_position, ConnectionAge::New);
-        self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
-    }
-
-    /// Asks a witness about the next unwatched peer. Such a peer is in no digest after its death, so nothing else
-    /// reveals a lost alert about it.
-    fn ask_about_unwatched(&mut self) {
-        let unwatched = self.peers.unwatched();
-        let next = around(unwatched, self.unwatched_position).chain(unwatched.first().copied()).next();
-        let Some(target) = next else { return };
-        self.unwatched_position = target;
-        let witnesses = self.peers.witnesses(target, |id| self.probes.contains_key(id), &mut self.random);
-        for &transport in self.transports() {
-            let to = witnesses.first().map(|&address| Endpoint { address, transport });
-            let request = Body::PingRequest { target, address: None, transport, round: NO_ROUND };
-            self.send(to.into_iter().collect(), request);
-        }
     }
 
     /// Follows a change of the ring, starts waiting probes, and schedules the next round.

@@ -11,7 +11,8 @@
 //! 4. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process
 //!    has a grace period.
 //! 5. The conclusion is sent to all members as an *alert*, as in [Rapid]. Each verifies it before it reports
-//!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip.
+//!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip. A member that
+//!    reaches the machine itself still grants the grace period.
 //! 6. Each message has a digest of the living members. A difference from the predecessor reveals a lost
 //!    alert, or member lists that differ. Witnesses are queried in turn about members that are up without an answer.
 //! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a

@@ -12,6 +12,8 @@ use crate::digest::Digest;
 /// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
 /// failed check and for headers, also those of gossip.
 pub const DESCRIPTION_BYTES_MAX: usize = 700;
+/// Number of alerts that fit in a datagram.
+pub(crate) const ALERTS_MAX: usize = 48;
 
 /// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
 /// messages.
@@ -85,11 +87,8 @@ pub(crate) enum Body {
         description: Description,
         address: Endpoint,
     },
-    /// Conclusion of the sender.
-    Alert {
-        target: NodeId,
-        conclusion: Conclusion,
-    },
+    /// Conclusions of the sender, at most [`ALERTS_MAX`].
+    Alerts(Vec<Alert>),
     Guard(GuardMessage),
     /// `Ping` of a watcher. For this time, it also receives the messages that the receiver sends to all members.
     Watch {
@@ -134,6 +133,13 @@ pub(crate) enum Clearance {
     Stale(NodeId),
     /// A connected node has no guard, so nothing is closed early, and no dial waits.
     Unguarded,
+}
+
+/// Conclusion that an observer sends to all members, which verify it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Alert {
+    pub(crate) target: NodeId,
+    pub(crate) conclusion: Conclusion,
 }
 
 /// Finding that one start of a node is dead.
@@ -232,16 +238,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_message_fits_in_a_datagram() {
+    fn the_largest_messages_fit_in_a_datagram() {
         let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
         let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
         let description = Description::new(node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), true);
         let mut digest = Digest::default();
         digest.replace(u64::MAX - 1, 0, u64::MAX);
         let relay_to = Some(Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into()));
-        let body = Body::Ack { description, relay_to };
-        let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
-        assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
-        assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX);
+        let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: Some(u64::MAX) };
+        let alerts = vec![Alert { target: NodeId(u64::MAX), conclusion }; ALERTS_MAX];
+        for body in [Body::Ack { description, relay_to }, Body::Alerts(alerts)] {
+            let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
+            assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+            assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX);
+        }
     }
 }

@@ -134,6 +134,12 @@ impl Probe {
         !self.is_port_open() && self.hearsay.is_none() && (is_urgent || self.is_sparse_round())
     }
 
+    /// Whether the round tests the TCP port because another observer has not reached the machine.
+    pub(crate) fn verifies_port(&self) -> bool {
+        let is_doubted = self.hearsay.is_some_and(|it| it.liveness == Liveness::Unreachable);
+        is_doubted && self.port.is_none() && (self.round <= DIRECT_ROUNDS || self.is_sparse_round())
+    }
+
     /// Whether the machine has accepted or refused a connection.
     pub(crate) fn has_port(&self) -> bool {
         self.port.is_some()
@@ -179,12 +185,14 @@ impl Probe {
             let rounds = if peer.is_restored && self.port.is_some() { grace_rounds } else { ROUNDS };
             return conclusion.or_else(|| (self.round >= rounds).then_some((unchanged, peer.incarnation)));
         }
-        let (conclusion, has_grace) = match (self.hearsay, self.port) {
-            (Some(conclusion), _) => (conclusion.liveness, false),
-            (None, None | Some(PortState::Rejected)) => (Liveness::Unreachable, false),
-            (None, Some(PortState::Closed)) => (Liveness::Stopped, peer.outlives_daemon),
-            (None, Some(PortState::Open)) => (Liveness::Frozen, true),
+        let (own, has_grace) = match self.port {
+            None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
+            Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon),
+            Some(PortState::Open) => (Liveness::Frozen, true),
         };
+        // An observer that has not reached the machine, as across a partition, has granted no grace period.
+        let has_grace = has_grace && self.hearsay.is_none_or(|it| it.liveness == Liveness::Unreachable);
+        let conclusion = self.hearsay.map_or(own, |it| it.liveness);
         // A last survivor has no witnesses, and decides after the grace period.
         ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some((conclusion, peer.incarnation))
     }

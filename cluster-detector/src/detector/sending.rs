@@ -4,7 +4,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{Body, Message, NodeId},
+    message::{ALERTS_MAX, Alert, Body, Message, NodeId},
     output::Output,
     route::Search,
 };
@@ -13,6 +13,34 @@ use crate::{
 const BROADCAST_COPIES: u8 = 3;
 /// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
 const SILENT_PINGS_PER_TCP_PING: u8 = 8;
+
+/// Copies of the messages to all members that are not sent yet.
+#[derive(Debug, Default)]
+pub(super) struct Broadcasts {
+    description_copies: u8,
+    /// Each alert with its number of copies, which is at least 1.
+    alerts: Vec<(Alert, u8)>,
+}
+
+impl Broadcasts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.description_copies == 0 && self.alerts.is_empty()
+    }
+
+    pub(super) fn add_alert(&mut self, alert: Alert) {
+        self.alerts.push((alert, BROADCAST_COPIES));
+    }
+
+    /// Takes one copy of each alert.
+    fn take_alerts(&mut self) -> Vec<Alert> {
+        let alerts = self.alerts.iter().map(|(alert, _)| *alert).collect();
+        self.alerts.retain_mut(|(_, copies)| {
+            *copies -= 1;
+            *copies > 0
+        });
+        alerts
+    }
+}
 
 impl Detector {
     pub(super) fn ping_once(&mut self, ids: &[NodeId]) {
@@ -38,15 +66,30 @@ impl Detector {
         if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
     }
 
-    pub(super) fn broadcast(&mut self, body: Body) {
-        self.send_copy(body, BROADCAST_COPIES);
+    /// Sends the first copy of a new description.
+    pub(super) fn broadcast_description(&mut self) {
+        self.broadcasts.description_copies = BROADCAST_COPIES;
+        self.send_description_copy();
     }
 
-    /// Sends a message to all living peers and watchers, and keeps it for the next round if further copies are left.
-    pub(super) fn send_copy(&mut self, body: Body, copies: u8) {
-        if copies > 1 {
-            self.broadcasts.push((body.clone(), copies - 1));
+    /// Sends the copies of one round. The alerts share their messages: after a partition, a message for each pair of
+    /// members would keep a slow daemon from answering.
+    pub(super) fn send_broadcasts(&mut self) {
+        self.send_description_copy();
+        for alerts in self.broadcasts.take_alerts().chunks(ALERTS_MAX) {
+            self.send_to_all(Body::Alerts(alerts.to_vec()));
         }
+    }
+
+    fn send_description_copy(&mut self) {
+        if self.broadcasts.description_copies > 0 {
+            self.broadcasts.description_copies -= 1;
+            self.send_to_all(Body::Ack { description: self.local.clone(), relay_to: None });
+        }
+    }
+
+    /// Sends a message to all living peers and watchers.
+    fn send_to_all(&mut self, body: Body) {
         let mut destinations = self.peers.endpoints(self.peers.alive(), self.transports());
         destinations.extend(self.watchers.endpoints());
         self.send(destinations, body);

@@ -164,6 +164,43 @@ fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
     }
 }
 
+/// With a hundredth of a core, a daemon sends about 500 datagrams per second. It must answer within 4 s.
+#[test]
+fn the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
+    for seed in 0..3 {
+        let mut cluster = Detectors::new(seed, 100);
+        (10..100).for_each(|node| cluster.set(node, Machine::Off));
+        cluster.run_until(ms(10_000), Detectors::agrees);
+        assert!(cluster.burst_max <= 500, "{}", cluster.burst_max);
+    }
+}
+
+/// The other side still has the node as unreachable, and reports this as a witness.
+#[test]
+fn a_pause_at_the_end_of_a_partition_causes_no_conclusion() {
+    for mut cluster in clusters(&[6]) {
+        cluster.cut_off(0..3);
+        cluster.run_for(ms(10_000));
+        cluster.findings.clear();
+        cluster.set(0, Machine::Frozen);
+        cluster.blocked.clear();
+        cluster.run_for(ms(3_000));
+        assert_eq!(conclusions(&cluster), []);
+    }
+}
+
+/// If that link leads to its observer, the others receive an alert.
+#[test]
+fn a_pause_of_a_node_with_a_broken_link_is_reported_only_across_that_link() {
+    for other in 1..5 {
+        let mut cluster = Detectors::new(1, 5);
+        cluster.blocked.extend([(0, other), (other, 0)]);
+        cluster.set(0, Machine::Frozen);
+        cluster.run_for(ms(3_000));
+        assert!(cluster.findings.iter().all(|finding| finding.observer == other), "{:?}", cluster.findings);
+    }
+}
+
 #[test]
 fn a_lost_conclusion_and_a_lost_description_are_repaired() {
     for seed in SEEDS {
