@@ -427,6 +427,7 @@ impl Detector {
     fn handle_answer(&mut self, id: NodeId, now: Instant) {
         self.probes.remove(&id);
         self.unprobed.remove(id);
+        self.peers.get_mut(id).into_iter().for_each(|peer| peer.is_reconnected = false);
         self.sweep.iter_mut().for_each(|sweep| _ = sweep.awaited.remove(&id));
         if self.watched.is_some_and(|(watched, _)| watched == id) {
             self.watch(id, now);

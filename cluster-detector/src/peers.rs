@@ -35,6 +35,8 @@ pub(crate) struct Peer {
     /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
     pub(crate) is_restored: bool,
     pub(crate) connection: ConnectionAge,
+    /// Whether a connection to a peer with a guard was opened after its last answer.
+    pub(crate) is_reconnected: bool,
     /// Whether the member is up, for example by its heartbeats.
     is_expected: bool,
     /// `None` until the first probe has ended.
@@ -99,6 +101,11 @@ impl Peer {
     /// Whether the peer has a guard, or only other daemons know that.
     pub(crate) fn may_be_guarded(&self) -> bool {
         self.is_guarded || (self.is_unreachable() && !self.is_described())
+    }
+
+    /// Whether the connected node may run without the daemon that has described it, as after a rollback.
+    pub(crate) fn may_lack_daemon(&self) -> bool {
+        self.has_left || self.is_reconnected
     }
 
     pub(crate) fn set_connected(&mut self, is_connected: bool) {
@@ -255,6 +262,7 @@ impl Peers {
             has_left: false,
             is_restored: false,
             connection: ConnectionAge::Old,
+            is_reconnected: false,
             is_expected: false,
             liveness: None,
             version: 0,

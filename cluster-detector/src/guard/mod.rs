@@ -103,7 +103,18 @@ impl Guard {
         }
     }
 
-    /// Ends the wait for a node, because it is connected, or is no longer a member.
+    /// Handles a new connection. It may lead to a later start without a guard, so it is not closed until the daemon
+    /// of its node has answered again.
+    pub fn handle_connection(&mut self, detector: &mut Detector, name: &NodeName, now: Instant) {
+        self.end_wait(name);
+        let id = NodeId::of(name);
+        if let Some(peer) = detector.peers.get_mut(id).filter(|peer| peer.is_alive() && peer.is_guarded) {
+            peer.is_reconnected = true;
+            detector.probe_again(id, now);
+        }
+    }
+
+    /// Ends the wait for a node, for example because it is no longer a member.
     pub fn end_wait(&mut self, name: &NodeName) {
         self.outputs.extend(self.gate.end_wait(name));
     }

@@ -282,8 +282,8 @@ fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Opt
     } else if !detector.peers.get(NodeId::of(name)).is_some_and(Peer::may_be_guarded) {
         // Such a node would connect again without waiting.
         Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
-    } else if detector.peers.get(NodeId::of(name)).is_some_and(|peer| peer.has_left) {
-        Some("its daemon has left, so the node may now run without `disconnect_after`".into())
+    } else if detector.peers.get(NodeId::of(name)).is_some_and(Peer::may_lack_daemon) {
+        Some("the node has just left or connected, and may run without `disconnect_after`".into())
     } else {
         None
     }

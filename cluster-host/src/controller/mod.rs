@@ -354,7 +354,7 @@ impl Controller {
                 if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
                     (&mut self.detector, &input)
                 {
-                    detector.end_wait(node);
+                    detector.handle_connection(node);
                 }
                 self.membership.handle_connector(*connector, input, now);
             }

@@ -280,8 +280,11 @@ impl Detectors {
     /// Lets the connector of a node report whether it has a connection.
     pub fn set_connected(&mut self, node: usize, other: usize, is_connected: bool) {
         let name = self.nodes[other].name.clone();
-        self.nodes[node].detector.set_connected(&name, is_connected);
-        self.nodes[node].guard.iter_mut().filter(|_| is_connected).for_each(|guard| guard.end_wait(&name));
+        let Simulated { detector, guard, .. } = &mut self.nodes[node];
+        detector.set_connected(&name, is_connected);
+        if let Some(guard) = guard.as_mut().filter(|_| is_connected) {
+            guard.handle_connection(detector, &name, self.origin + self.now);
+        }
         self.follow(node);
     }
 

@@ -163,6 +163,22 @@ fn a_paused_member_delays_the_closing_until_it_continues() {
 
 /// In a rollback, the next start has no daemon. It is connected before the detector finds that.
 #[test]
+fn a_new_connection_is_closed_only_if_the_daemon_has_answered_since() {
+    for (has_daemon, cut_off) in [(false, 0..1), (false, 1..2), (true, 0..1), (true, 1..2)] {
+        let mut cluster = guarded(1, 4, ms(0));
+        if !has_daemon {
+            cluster.set(0, Machine::Killed);
+        }
+        cluster.run_for(ms(10));
+        (1..4).for_each(|node| cluster.set_connected(node, 0, true));
+        cluster.run_for(ms(10));
+        cluster.cut_off(cut_off);
+        cluster.run_for(ms(30_000));
+        assert_eq!(closings(&cluster, &(0..4)).len(), if has_daemon { 4 } else { 0 });
+    }
+}
+
+#[test]
 fn a_node_whose_daemon_has_just_left_prevents_the_closing() {
     for (seed, cut_off) in SEEDS.zip([0..1, 1..2].into_iter().cycle()) {
         let mut cluster = guarded(seed, 4, ms(0));

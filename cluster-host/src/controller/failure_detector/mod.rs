@@ -171,7 +171,7 @@ impl FailureDetector {
         } else {
             self.hosts.remove(name);
             self.restored.remove(name);
-            self.end_wait(name);
+            self.guard.iter_mut().for_each(|runtime| runtime.guard.end_wait(name));
             if let Some(detector) = &mut self.detector {
                 detector.remove_member(name, clock::now().instant);
             }
@@ -183,9 +183,11 @@ impl FailureDetector {
         self.guard.as_mut().filter(|_| self.detector.is_some())
     }
 
-    /// Ends the time in which `disconnect_after` delays the connection to a node.
-    pub(super) fn end_wait(&mut self, name: &NodeName) {
-        self.guard.iter_mut().for_each(|runtime| runtime.guard.end_wait(name));
+    /// Handles a new connection to a node, for `disconnect_after`.
+    pub(super) fn handle_connection(&mut self, name: &NodeName) {
+        if let (Some(runtime), Some(detector)) = (&mut self.guard, &mut self.detector) {
+            runtime.guard.handle_connection(detector, name, clock::now().instant);
+        }
     }
 
     /// Adds the path to a member to its explanation.
