@@ -168,8 +168,9 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
-    /// Sets the time for which a registry still reports the node after its last renewal. After a lost
-    /// connection, only a report that follows this time allows an attempt to connect. The SDK sets it.
+    /// Sets the time for which a registry, or the list of a third node, still reports the node after its last renewal.
+    /// After a lost connection, only a report that follows this time allows an attempt to connect. The SDK sets it for
+    /// registries.
     #[must_use]
     pub fn with_lease(self, lease: Duration) -> Self {
         self.with_entry(LEASE, &lease.as_millis().to_string())

@@ -21,11 +21,6 @@ impl Now {
         Self { instant: self.instant + wait, wall: self.wall + wait }
     }
 
-    /// Converts a past time of the wall clock to an instant, if the monotonic clock reaches back so far.
-    pub(crate) fn instant_before(self, wall: SystemTime) -> Option<Instant> {
-        self.instant.checked_sub(self.wall.duration_since(wall).unwrap_or_default())
-    }
-
     /// Converts an instant to a time of the wall clock.
     pub(crate) fn wall_at(self, at: Instant) -> SystemTime {
         match at.checked_duration_since(self.instant) {

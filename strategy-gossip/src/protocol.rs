@@ -97,6 +97,8 @@ pub struct Protocol {
     has_seeds: bool,
     /// Whether the daemon has sent [`Content::Listening`] to all.
     has_sent_listening: bool,
+    /// Time of the last heartbeat of libcluster. It may have the name of a daemon that has crashed.
+    libcluster_at: Option<Instant>,
     destinations: Destinations,
     schedule: Schedule,
     /// Current request for the member list.
@@ -129,6 +131,7 @@ impl Protocol {
             advertised_port: config.advertised_port.unwrap_or(config.port),
             has_seeds: !config.unicast.is_empty(),
             has_sent_listening: false,
+            libcluster_at: None,
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
             fetch: None,
@@ -206,6 +209,11 @@ impl Protocol {
 
     fn is_rare(&self) -> bool {
         self.local.monitored && self.schedule.is_settled()
+    }
+
+    fn has_libcluster(&self, now: Instant) -> bool {
+        self.libcluster_at
+            .is_some_and(|at| now.saturating_duration_since(at) <= self.peers.timeout(Duration::ZERO))
     }
 
     /// Sets the port of the socket that no other process shares.
@@ -324,7 +332,12 @@ impl Protocol {
                     let interval = heartbeat.interval.unwrap_or_default();
                     let is_new_address =
                         incarnation.is_some() && self.learn((from, heartbeat.port), interval, now);
-                    self.handle_heartbeat(now, heartbeat, update == PeerUpdate::New || is_new_address);
+                    let mut is_new = update == PeerUpdate::New || is_new_address;
+                    if incarnation.is_none() {
+                        is_new |= !self.has_libcluster(now);
+                        self.libcluster_at = Some(now);
+                    }
+                    self.handle_heartbeat(now, heartbeat, is_new);
                 }
                 update
             }
@@ -491,7 +504,8 @@ impl Protocol {
         }
         let mut messages = Vec::new();
         // While the members are monitored, each has a daemon. Only a new node may need the copy for libcluster.
-        let has_only_daemons = self.local.monitored && !self.schedule.is_initial();
+        let has_only_daemons =
+            self.local.monitored && !self.schedule.is_initial() && !self.has_libcluster(now.instant);
         let has_copy = (!has_only_daemons || self.schedule.is_requested()) && !self.is_watcher();
         if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
             let learned = self.destinations.for_heartbeat(now.instant);

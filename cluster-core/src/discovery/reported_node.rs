@@ -31,8 +31,8 @@ pub(crate) struct ReportedNode {
     pub(super) reported_at: Instant,
     /// Own time to live of that report: see [`Node::with_ttl`].
     pub(super) ttl: Option<Duration>,
-    /// When the node was last known to be dead. A registry reports its entry for one more lease: see
-    /// [`Node::with_lease`].
+    /// When the node was last known to be dead. A registry, or the list of a third node, reports it for one more
+    /// lease: see [`Node::with_lease`].
     pub(super) dead_at: Option<Instant>,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,

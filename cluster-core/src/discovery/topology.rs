@@ -286,18 +286,12 @@ impl Topology {
     }
 
     /// Adds a node from before the restart of the daemon.
-    pub(crate) fn restore(
-        &mut self,
-        node: Node,
-        since: SystemTime,
-        silent_since: Option<SystemTime>,
-        now: Now,
-    ) {
+    pub(crate) fn restore(&mut self, node: Node, since: SystemTime, is_silent: bool, now: Now) {
         let name = node.name().clone();
-        let absence = if silent_since.is_some() { Absence::Silent } else { Absence::Restored };
+        let absence = if is_silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
         let reported = ReportedNode::new(node, self.spec.has_heartbeats, Parts::MAX, now);
-        let dead_at = silent_since.and_then(|wall| now.instant_before(wall));
+        let dead_at = is_silent.then_some(now.instant);
         self.nodes.insert(name.clone(), ReportedNode { since, dead_at, status, ..reported });
         self.unconfirmed.insert(name);
         self.has_answered = true;

@@ -56,8 +56,7 @@ impl Membership {
     fn restore_evidence(&mut self, member: &Member, now: Now) {
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-            let silent_since = report.silent.then_some(member.since);
-            topology.restore(node(member).with_readiness(report.readiness), report.since, silent_since, now);
+            topology.restore(node(member).with_readiness(report.readiness), report.since, report.silent, now);
             if let Some(connector) = topology.spec().connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
             }

@@ -47,6 +47,8 @@ const MONITORED_MEMBERS_MAX: u32 = 2;
 /// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the
 /// time-out does not grow.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
+/// Number of intervals after its last heartbeat in which a node is in the member list.
+const LISTED_INTERVALS: u32 = 2;
 /// Number of daemons that answer a new node.
 const ANSWERS_MAX: usize = 5;
 
@@ -371,7 +373,8 @@ impl Peers {
         let range = (Bound::Excluded(after), Bound::Unbounded);
         let alive = self.peers.range::<str, _>(range).map(|(_, peer)| peer);
         // The receiver gives each node a full time-out. So nodes that have probably crashed are left out.
-        let is_recent = |peer: &Peer| now.saturating_duration_since(peer.received_at) / 2 <= peer.interval;
+        let is_recent =
+            |peer: &Peer| now.saturating_duration_since(peer.received_at) / LISTED_INTERVALS <= peer.interval;
         let mut alive = alive.filter(|peer| !peer.has_left && is_recent(peer)).peekable();
         let (mut nodes, mut bytes) = (Vec::new(), 0);
         while let Some(peer) = alive.peek() {
@@ -404,7 +407,11 @@ impl Peers {
         for name in std::mem::take(&mut self.pending) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.is_pending = false;
-            let (node, interval) = (peer.node.clone(), peer.interval);
+            let (mut node, interval) = (peer.node.clone(), peer.interval);
+            // A member list must not revive a start that the daemon knows to be dead.
+            if peer.record_hash.is_none() && peer.is_daemon() {
+                node = node.with_lease(interval.saturating_mul(LISTED_INTERVALS));
+            }
             match (is_watcher(&name), peer.has_left) {
                 (true, _) => {}
                 (false, true) => removals.push(node),

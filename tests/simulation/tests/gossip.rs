@@ -422,6 +422,32 @@ fn with_rare_heartbeats() -> impl Iterator<Item = Cluster> {
     })
 }
 
+#[test]
+fn the_list_of_a_third_node_revives_no_member_after_a_restart_without_the_failure_detector() {
+    let mut cluster = Cluster::new(1, 3, Options { detects: true, ..Options::default() });
+    cluster.run_for(seconds(6));
+    cluster.cut_power(2);
+    cluster.run_until(seconds(2), Cluster::agrees);
+    cluster.options.detects = false;
+    cluster.restart_daemon(0);
+    cluster.run_for(seconds(10));
+    assert_eq!([1, 2].map(|host| cluster.state(0, host)), [Some(MemberState::Up), Some(MemberState::Down)]);
+}
+
+#[test]
+fn libcluster_receives_an_answer_under_the_name_of_a_daemon_that_has_crashed() {
+    let mut cluster = Cluster::new(1, 3, Options { detects: true, ..Options::default() });
+    let old = cluster.add("old@h");
+    cluster.start(old);
+    cluster.run_for(seconds(30));
+    cluster.crash(old);
+    cluster.run_for(seconds(3));
+    let before = cluster.sent();
+    invent(&mut cluster, Ipv4Addr::new(10, 9, 9, 9), "old@h");
+    cluster.run_for(Duration::from_millis(100));
+    assert!(cluster.sent() - before >= 6, "a heartbeat of each daemon, and its copy for libcluster");
+}
+
 /// The simulated clocks are up to 5 % slow.
 const TIMEOUT_MAX: Duration = Duration::from_secs(33);
 

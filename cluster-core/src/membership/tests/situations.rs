@@ -888,6 +888,11 @@ fn a_daemon_restarts_without_the_failure_detector_while_a_registry_still_lists_a
         cluster.beat("");
         cluster.report(registry("a/1 b/1 c/1"));
         cluster.conclude("a/1 b/1 c/1", Unreachable);
+        // The nodes still reach the registry for a while.
+        for _ in 0..2 * TTL.as_secs() {
+            cluster.wait(1);
+            cluster.report(registry("a/1 b/1 c/1"));
+        }
         cluster.use_detector(!reloads_first);
         cluster.restart_without_detector();
         cluster.check("a:down b:down c:down");
