@@ -522,8 +522,7 @@ impl Detector {
         let mut destinations =
             peer.route.destinations(self.options.port, probe.search(peer.is_alive(), shares_machine));
         let Some(&address) = destinations.first() else { return };
-        let verifies_port =
-            peer.is_alive() && probe.verifies_port() && self.verified_ports < VERIFIED_PORTS_MAX;
+        let verifies_port = is_expected && probe.verifies_port() && self.verified_ports < VERIFIED_PORTS_MAX;
         self.verified_ports += u32::from(verifies_port);
         if verifies_port || probe.needs_connection(is_expected) {
             self.outputs.push_back(Output::Connect(id, address));
@@ -532,6 +531,7 @@ impl Detector {
             return;
         }
         let needs_witnesses = probe.needs_witnesses(is_expected);
+        probe.has_witnesses |= needs_witnesses && !witnesses.is_empty();
         let uses_tcp = probe.pings_by_tcp() || (has_udp_failed && (is_expected || probe.has_port()));
         let by_tcp =
             destinations.iter().take(if shares_machine && probe.searches_by_tcp() { usize::MAX } else { 1 });

@@ -43,6 +43,10 @@ pub(crate) struct Probe {
     /// Conclusion of another observer.
     hearsay: Option<Conclusion>,
     port: Option<PortState>,
+    /// Whether the machine has answered after another observer could not reach it, as across a broken link.
+    is_hearsay_refuted: bool,
+    /// Whether a request was sent to a witness.
+    pub(crate) has_witnesses: bool,
     has_widened: bool,
 }
 
@@ -55,6 +59,8 @@ impl Probe {
             required: ROUNDS - DIRECT_ROUNDS,
             hearsay: None,
             port: None,
+            is_hearsay_refuted: false,
+            has_witnesses: false,
             has_widened: false,
         }
     }
@@ -83,6 +89,7 @@ impl Probe {
     pub(crate) fn handle_port(&mut self, port: PortState) {
         if port != PortState::Rejected {
             self.port = Some(port);
+            self.is_hearsay_refuted |= self.is_reported_unreachable();
         }
     }
 
@@ -136,8 +143,12 @@ impl Probe {
 
     /// Whether the round tests the TCP port because another observer has not reached the machine.
     pub(crate) fn verifies_port(&self) -> bool {
-        let is_doubted = self.hearsay.is_some_and(|it| it.liveness == Liveness::Unreachable);
-        is_doubted && self.port.is_none() && (self.round <= DIRECT_ROUNDS || self.is_sparse_round())
+        let is_due = self.round <= DIRECT_ROUNDS || self.has_port() || self.is_sparse_round();
+        is_due && self.is_reported_unreachable() && !self.is_hearsay_refuted
+    }
+
+    fn is_reported_unreachable(&self) -> bool {
+        self.hearsay.is_some_and(|it| it.liveness == Liveness::Unreachable)
     }
 
     /// Whether the machine has accepted or refused a connection.
@@ -173,27 +184,34 @@ impl Probe {
     /// Returns the liveness of the peer and the start that it is about, if the probe is over.
     /// `grace_rounds` is the longest probe.
     pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32) -> Option<(Liveness, Option<u64>)> {
-        let is_witnessed = self.witnessed >= self.required;
-        if !peer.is_alive() {
-            // Only a peer that has answered can be found dead. An answer to another observer is enough.
-            let conclusion = self
-                .hearsay
-                .filter(|it| self.witnessed >= VERIFICATION_ROUNDS && !peer.has_died(it.incarnation));
-            let unchanged = peer.liveness().unwrap_or(Liveness::Unanswered);
-            let conclusion = conclusion.map(|it| (it.liveness, it.incarnation));
-            // The daemon of the peer may restart together with the local one.
-            let rounds = if peer.is_restored && self.port.is_some() { grace_rounds } else { ROUNDS };
-            return conclusion.or_else(|| (self.round >= rounds).then_some((unchanged, peer.incarnation)));
-        }
         let (own, has_grace) = match self.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
-            Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon),
+            // The daemon of the peer may restart together with the local one.
+            Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon || peer.is_restored),
             Some(PortState::Open) => (Liveness::Frozen, true),
         };
-        // An observer that has not reached the machine, as across a partition, has granted no grace period.
-        let has_grace = has_grace && self.hearsay.is_none_or(|it| it.liveness == Liveness::Unreachable);
-        let conclusion = self.hearsay.map_or(own, |it| it.liveness);
-        // A last survivor has no witnesses, and decides after the grace period.
-        ((is_witnessed && !has_grace) || self.round >= grace_rounds).then_some((conclusion, peer.incarnation))
+        let (liveness, has_grace) = match self.hearsay.map(|it| it.liveness) {
+            // An observer that has not reached the machine has granted no grace period.
+            Some(Liveness::Unreachable) if !self.is_hearsay_refuted => (Liveness::Unreachable, has_grace),
+            Some(Liveness::Unreachable) | None => (own, has_grace),
+            Some(liveness) => (liveness, false),
+        };
+        let has_expired = self.round >= grace_rounds;
+        if peer.is_alive() {
+            // A last survivor has no witnesses, and decides after the grace period.
+            let is_over = has_expired || (self.witnessed >= self.required && !has_grace);
+            return is_over.then_some((liveness, peer.incarnation));
+        }
+        let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
+        // After a start without UDP, the witnesses reply only after seconds.
+        if peer.is_restored && !has_expired && (has_grace || (self.has_witnesses && !is_verified)) {
+            return None;
+        }
+        // Only a peer that has answered can be found dead. An answer to another observer is enough.
+        match self.hearsay.filter(|it| is_verified && !peer.has_died(it.incarnation)) {
+            Some(hearsay) => Some((liveness, hearsay.incarnation)),
+            None => (self.round >= ROUNDS)
+                .then(|| (peer.liveness().unwrap_or(Liveness::Unanswered), peer.incarnation)),
+        }
     }
 }

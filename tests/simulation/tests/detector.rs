@@ -196,8 +196,38 @@ fn a_pause_of_a_node_with_a_broken_link_is_reported_only_across_that_link() {
         let mut cluster = Detectors::new(1, 5);
         cluster.blocked.extend([(0, other), (other, 0)]);
         cluster.set(0, Machine::Frozen);
-        cluster.run_for(ms(3_000));
-        assert!(cluster.findings.iter().all(|finding| finding.observer == other), "{:?}", cluster.findings);
+        cluster.run_for(ms(1_500));
+        cluster.restore(other % 4 + 1);
+        cluster.run_for(ms(1_500));
+        let mut findings = cluster.findings.iter().filter(|finding| finding.subject == 0);
+        assert!(findings.all(|finding| finding.observer == other), "{:?}", cluster.findings);
+    }
+}
+
+/// A connection keeps a `stopped` node up, but not an `unreachable` one.
+#[test]
+fn a_node_that_reaches_a_machine_does_not_report_it_as_unreachable() {
+    for (machine, liveness) in [(Machine::Killed, Liveness::Stopped), (Machine::Frozen, Liveness::Frozen)] {
+        for other in 1..5 {
+            let mut cluster = Detectors::new(1, 5);
+            cluster.blocked.extend([(0, other), (other, 0)]);
+            cluster.set(0, machine);
+            cluster.run_until(GRACE_MAX + DETECTION_MAX, Detectors::agrees);
+            cluster.findings.retain(|finding| finding.observer != other);
+            assert_eq!(conclusions(&cluster), [(0, liveness)]);
+        }
+    }
+}
+
+#[test]
+fn a_daemon_that_restarts_without_udp_waits_for_the_witnesses_of_a_broken_link() {
+    for mut cluster in clusters(&[3]) {
+        cluster.without_udp.extend([(0, 1), (1, 0)]);
+        cluster.blocked.extend([(0, 2), (2, 0)]);
+        cluster.restore(0);
+        cluster.run_for(GRACE_MAX);
+        cluster.findings.retain(|finding| finding.observer == 0 && finding.liveness != Liveness::Alive);
+        assert_eq!(cluster.findings, []);
     }
 }
 
