@@ -10,7 +10,7 @@ use cluster_core::{Liveness, NodeName, Observation};
 use cluster_datagram::Endpoint;
 
 use self::{
-    sending::Broadcasts,
+    broadcasts::Broadcasts,
     watcher::{Sweep, Watchers},
 };
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
     route::{Location, Search},
 };
 
+mod broadcasts;
 mod connections;
 mod repair;
 mod sending;

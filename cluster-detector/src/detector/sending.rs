@@ -4,43 +4,13 @@ use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{ALERTS_MAX, Alert, Body, Message, NodeId},
+    message::{ALERTS_MAX, Body, Message, NodeId},
     output::Output,
     route::Search,
 };
 
-/// Number of times that a message to all members is sent. The digest repairs the remaining losses.
-const BROADCAST_COPIES: u8 = 3;
 /// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
 const SILENT_PINGS_PER_TCP_PING: u8 = 8;
-
-/// Copies of the messages to all members that are not sent yet.
-#[derive(Debug, Default)]
-pub(super) struct Broadcasts {
-    description_copies: u8,
-    /// Each alert with its number of copies, which is at least 1.
-    alerts: Vec<(Alert, u8)>,
-}
-
-impl Broadcasts {
-    pub(super) fn is_empty(&self) -> bool {
-        self.description_copies == 0 && self.alerts.is_empty()
-    }
-
-    pub(super) fn add_alert(&mut self, alert: Alert) {
-        self.alerts.push((alert, BROADCAST_COPIES));
-    }
-
-    /// Takes one copy of each alert.
-    fn take_alerts(&mut self) -> Vec<Alert> {
-        let alerts = self.alerts.iter().map(|(alert, _)| *alert).collect();
-        self.alerts.retain_mut(|(_, copies)| {
-            *copies -= 1;
-            *copies > 0
-        });
-        alerts
-    }
-}
 
 impl Detector {
     pub(super) fn ping_once(&mut self, ids: &[NodeId]) {
@@ -68,7 +38,7 @@ impl Detector {
 
     /// Sends the first copy of a new description.
     pub(super) fn broadcast_description(&mut self) {
-        self.broadcasts.description_copies = BROADCAST_COPIES;
+        self.broadcasts.add_description();
         self.send_description_copy();
     }
 
@@ -82,8 +52,7 @@ impl Detector {
     }
 
     fn send_description_copy(&mut self) {
-        if self.broadcasts.description_copies > 0 {
-            self.broadcasts.description_copies -= 1;
+        if self.broadcasts.take_description() {
             self.send_to_all(Body::Ack { description: self.local.clone(), relay_to: None });
         }
     }
