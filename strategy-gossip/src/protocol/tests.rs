@@ -2,7 +2,10 @@ use cluster_sdk::Node;
 use expect_test::expect;
 
 use super::*;
-use crate::{protection::PREFIX, runtime::now};
+use crate::{
+    protection::{DATAGRAM_BYTES_MAX, PREFIX},
+    runtime::now,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const HOST: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), 45_892);
