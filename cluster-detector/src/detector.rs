@@ -593,3 +593,6 @@ impl Detector {
         digest
     }
 }
+
+#[cfg(test)]
+mod tests;

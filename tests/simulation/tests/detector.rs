@@ -164,7 +164,7 @@ fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
     }
 }
 
-/// With a hundredth of a core, a daemon sends about 500 datagrams per second. It must answer within 4 s.
+/// With a hundredth of a core, a daemon sends about 500 datagrams per second. A burst may delay its answers by 1 s.
 #[test]
 fn the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
     for seed in 0..3 {
