@@ -204,7 +204,8 @@ def split(cluster, options):
         began = now()
     seconds = time_until(cluster, began, RECOVERY_SECONDS_MAX, lambda: cluster.missing() == 0)
     cluster.wait(AFTERMATH_SECONDS)
-    false_downs = sum((down.observer in half) == (down.subject in half) for down in cluster.downs)
+    # After the repair, a report about the other side is false too.
+    false_downs = sum(down.time > began or (down.observer in half) == (down.subject in half) for down in cluster.downs)
     yield dict(
         duration=options.split_seconds,
         seconds=seconds,
