@@ -184,6 +184,8 @@ def notes(results, size):
             yield f"{where}: the cluster was not complete at the start."
         if step == "split" and records[0]["unaware"]:
             yield f"{where}: {records[0]['unaware']} nodes did not report the complete other half as down."
+        if false_ups := records[0].get("false_ups"):
+            yield f"{where}: {false_ups} false `up` about the other half."
         if step == "join" and records[-1]["seconds"] is None:
             yield f"{where}: a join did not finish after {records[-1]['replaced']} replacements."
         if unfinished := sum(record.get("seconds", 0) is None for record in records):

@@ -201,6 +201,8 @@ def split(cluster, options):
         cluster.wait(options.split_seconds)
         # A cluster that has not noticed the partition would heal in no time.
         unaware = sum(bool(cluster.up[node] & (other_half if node in half else half)) for node in cluster.nodes)
+        ups = [(node, other) for other in cluster.nodes for node in cluster.first_events["up", other]]
+        false_ups = sum((node in half) != (other in half) for node, other in ups)
         began = now()
     seconds = time_until(cluster, began, RECOVERY_SECONDS_MAX, lambda: cluster.missing() == 0)
     cluster.wait(AFTERMATH_SECONDS)
@@ -212,6 +214,7 @@ def split(cluster, options):
         limit=RECOVERY_SECONDS_MAX,
         unaware=unaware,
         false_downs=false_downs,
+        false_ups=false_ups,
     )
 
 

@@ -16,7 +16,7 @@ use self::{
 use crate::{
     budget::Unprobed,
     digest::Digest,
-    message::{Alert, Body, Conclusion, Description, Message, NodeId},
+    message::{Alert, Body, Conclusion, Description, NodeId},
     options::Options,
     output::Output,
     peers::{Peer, Peers, WITNESSES, around},
@@ -26,6 +26,7 @@ use crate::{
 
 mod broadcasts;
 mod connections;
+mod receiving;
 mod repair;
 mod sending;
 mod watcher;
@@ -40,8 +41,6 @@ const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
 /// of many nodes takes few steps.
 const WIDENING: usize = 4;
-/// Time after the last sign that UDP fails in which TCP is used too.
-const TCP_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of ports that are tested in a [`RING_INTERVAL`] to verify the conclusions of others. Each test
 /// occupies a socket, and hundreds of machines can fail together.
 const VERIFIED_PORTS_MAX: u32 = 32;
@@ -219,54 +218,6 @@ impl Detector {
         self.finish(now);
     }
 
-    /// Handles a message. Answers go to `from`, also for nodes that are not members, because member lists can
-    /// differ.
-    pub fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
-        let Message { sender, incarnation, digest, body } = message;
-        if sender == self.id || matches!(body, Body::Guard(_)) {
-            return;
-        }
-        if !matches!(body, Body::Watch { .. }) && !self.watchers.contains(from) {
-            (self.received_at, self.silent_rounds) = (now, 0);
-        }
-        // A node that cannot be reached still sends requests, and opens connections.
-        let is_inbound =
-            self.peers.get(sender).is_some_and(|it| it.route.is_inbound(from, self.options.port));
-        let is_proof = !is_inbound && !matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
-        // A paused daemon answers many pings together, so only the first answer of a probe counts.
-        let is_answer = matches!(body, Body::Ack { .. }) && self.probes.contains_key(&sender);
-        // If the link to the predecessor is broken, the digest of a witness replaces its own.
-        let subject = match &body {
-            Body::IndirectAck { description, .. } => NodeId::of(description.node.name()),
-            _ => sender,
-        };
-        match body {
-            Body::Ack { description, .. } if is_inbound => self.update_description(description),
-            body => self.handle_body(sender, from, body, now),
-        }
-        // An earlier start receives answers, and changes nothing.
-        let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) else {
-            return self.finish(now);
-        };
-        let is_candidate = peer.route.handle_message(from, is_answer, self.options.port);
-        if peer.route.lacks_udp() {
-            self.tcp_until = Some(now + TCP_PERIOD);
-        }
-        let is_current = peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation);
-        if is_candidate || (!is_current && !is_inbound && !self.probes.contains_key(&sender)) {
-            self.ping(vec![from], None);
-        }
-        if !is_current {
-            self.start_probe(sender);
-        } else if is_proof {
-            self.handle_answer(sender, now);
-        }
-        if is_current && self.watched.is_some_and(|(watched, _)| watched == subject) {
-            self.received_digest = Some(digest);
-        }
-        self.finish(now);
-    }
-
     /// Handles the result of [`Output::Connect`].
     pub fn handle_port(&mut self, id: NodeId, port: PortState) {
         if let Some(probe) = self.probes.get_mut(&id) {
@@ -311,128 +262,6 @@ impl Detector {
     /// Returns the next output, and removes it.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
-    }
-
-    // Messages
-
-    fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
-        match body {
-            Body::Ring | Body::Guard(_) => {}
-            Body::Ping { description, relay_to } => {
-                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
-                if NodeId::of(description.node.name()) == sender {
-                    self.update_description(description);
-                }
-            }
-            Body::Watch { lease_seconds } => {
-                self.watchers.subscribe(from, lease_seconds, now);
-                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to: None });
-            }
-            Body::Ack { description, relay_to } => {
-                if let Some(observer) = relay_to {
-                    let body = Body::IndirectAck { description: description.clone(), address: from };
-                    self.send(vec![observer], body);
-                }
-                // If an earlier incarnation answers a probe at the address of the later one, the later one has
-                // ended. A clock was set back then, or the incarnations of the node have no order.
-                let has_replaced = self.probes.contains_key(&sender)
-                    && !description.node.has_left()
-                    && self.peers.get(sender).is_some_and(|peer| peer.route.address() == Some(from.address));
-                if has_replaced || !self.peers.is_superseded(&description) {
-                    let has_failed = self.probes.get(&sender).is_some_and(Probe::is_suspicious);
-                    self.handle_description(description, from, has_failed, now);
-                }
-            }
-            Body::IndirectAck { description, address } => {
-                let id = NodeId::of(description.node.name());
-                if !self.peers.is_superseded(&description) {
-                    // The peer may not know the address of the local node either.
-                    if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
-                        self.ping(vec![address], None);
-                    }
-                    self.handle_description(description, address, false, now);
-                }
-            }
-            Body::PingRequest { target, address, transport, round } => {
-                let peer = self.peers.get(target);
-                let conclusion = peer.and_then(Peer::conclusion);
-                let known = peer.and_then(|peer| peer.route.address()).filter(|it| Some(*it) != address);
-                self.send(vec![from], Body::Nack { target, round, conclusion });
-                let to = known.into_iter().chain(address).map(|address| Endpoint { address, transport });
-                self.ping(to.collect(), Some(from));
-            }
-            Body::Nack { target, round, conclusion } => {
-                let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion));
-                if conclusion.is_some() && self.peers.unwatched().contains(&target) {
-                    self.start_probe(target);
-                }
-                if let Some(probe) = self.probes.get_mut(&target) {
-                    probe.handle_witness(round);
-                    if let Some(conclusion) = conclusion {
-                        probe.handle_opinion(conclusion);
-                    }
-                }
-            }
-            Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert)),
-        }
-    }
-
-    fn handle_alert(&mut self, Alert { target, conclusion }: Alert) {
-        if self.peers.applies(target, conclusion) {
-            let is_new = !self.probes.contains_key(&target);
-            self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
-            if is_new {
-                self.send_pings(target);
-            }
-        }
-    }
-
-    /// Handles an answer from an address. The address so far `has_failed` if the answer follows a search.
-    fn handle_description(
-        &mut self,
-        description: Description,
-        from: Endpoint,
-        has_failed: bool,
-        now: Instant,
-    ) {
-        let id = NodeId::of(description.node.name());
-        let Some(peer) = self.peers.get_mut(id) else { return };
-        let is_in_doubt = has_failed
-            || !peer.is_alive()
-            || description.node.incarnation().is_some_and(|it| Some(it) != peer.incarnation);
-        let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
-        self.ping(better.into_iter().map(Endpoint::udp).collect(), None);
-        self.describe(description);
-        self.handle_answer(id, now);
-    }
-
-    /// Handles a description without an answer. Only an answer shows that another start lives.
-    fn update_description(&mut self, description: Description) {
-        let is_known = |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
-        if self.peers.get(NodeId::of(description.node.name())).is_some_and(is_known) {
-            self.describe(description);
-        }
-    }
-
-    /// Sets the description of a living node.
-    fn describe(&mut self, description: Description) {
-        let id = NodeId::of(description.node.name());
-        let is_current = |peer: &&mut Peer| !description.revision.is_before(peer.revision);
-        let Some(peer) = self.peers.get_mut(id).filter(is_current) else { return };
-        self.has_revival |= peer.is_dead();
-        let (version, observation) = (description.version(), peer.describe(description));
-        self.observe(id, Liveness::Alive, version, observation);
-    }
-
-    /// Ends the suspicion of a living peer.
-    fn handle_answer(&mut self, id: NodeId, now: Instant) {
-        self.probes.remove(&id);
-        self.unprobed.remove(id);
-        self.peers.get_mut(id).into_iter().for_each(|peer| peer.is_reconnected = false);
-        self.sweep.iter_mut().for_each(|sweep| _ = sweep.awaited.remove(&id));
-        if self.watched.is_some_and(|(watched, _)| watched == id) {
-            self.watch(id, now);
-        }
     }
 
     fn observe(&mut self, id: NodeId, liveness: Liveness, version: u64, observation: Observation) {
@@ -519,7 +348,7 @@ impl Detector {
         let shares_machine =
             self.probes.get(&id).is_some_and(Probe::has_port) && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
-        let (round, is_expected) = (probe.round(), peer.is_alive() || peer.is_restored);
+        let (round, epoch, is_expected) = (probe.round(), peer.epoch, peer.is_alive() || peer.is_restored);
         let mut destinations =
             peer.route.destinations(self.options.port, probe.search(peer.is_alive(), shares_machine));
         let Some(&address) = destinations.first() else { return };
@@ -547,7 +376,7 @@ impl Detector {
         let address = is_expected.then_some(address);
         for &transport in self.transports().iter().filter(|_| needs_witnesses) {
             let to = witnesses.iter().map(|&address| Endpoint { address, transport });
-            self.send(to.collect(), Body::PingRequest { target: id, address, transport, round });
+            self.send(to.collect(), Body::PingRequest { target: id, address, transport, round, epoch });
         }
     }
 

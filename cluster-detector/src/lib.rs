@@ -14,7 +14,8 @@
 //!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip. A member that
 //!    reaches the machine itself still grants the grace period.
 //! 6. Each message has a digest of the living members. A difference from the predecessor reveals a lost
-//!    alert, or member lists that differ. Witnesses are queried in turn about members that are up without an answer.
+//!    alert, or member lists that differ. If several members differ, the predecessor receives the dead ones, and
+//!    probes them. Witnesses are queried in turn about members that are up without an answer.
 //! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
 //!    later one answers, as in memberlist.
 //! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only

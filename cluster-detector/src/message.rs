@@ -62,12 +62,12 @@ pub(crate) enum Body {
     /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
     Ping {
         description: Description,
-        relay_to: Option<Endpoint>,
+        relay_to: Option<Requester>,
     },
     /// Answer to a `Ping`. It is also sent to all members when the description changes.
     Ack {
         description: Description,
-        relay_to: Option<Endpoint>,
+        relay_to: Option<Requester>,
     },
     /// Request to a witness to ping a suspect, at the address that the witness knows, and at this one.
     PingRequest {
@@ -75,6 +75,7 @@ pub(crate) enum Body {
         address: Option<SocketAddr>,
         transport: Transport,
         round: u32,
+        epoch: Epoch,
     },
     /// Immediate reply of a witness, with its own opinion of the suspect.
     Nack {
@@ -86,6 +87,7 @@ pub(crate) enum Body {
     IndirectAck {
         description: Description,
         address: Endpoint,
+        epoch: Epoch,
     },
     /// Conclusions of the sender, at most [`ALERTS_MAX`].
     Alerts(Vec<Alert>),
@@ -94,7 +96,21 @@ pub(crate) enum Body {
     Watch {
         lease_seconds: u32,
     },
+    /// Peers that are dead for the sender, at most [`ALERTS_MAX`]. Unlike alerts, they may be out of date.
+    DeadPeers(Vec<NodeId>),
 }
+
+/// Sender of a `PingRequest`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Requester {
+    pub(crate) address: Endpoint,
+    pub(crate) epoch: Epoch,
+}
+
+/// Number of times that an observer has found a peer dead, modulo 256. An indirect answer repeats the epoch of its
+/// request, like SWIM's sequence number. A slow witness can pass on an answer seconds after the death of its sender.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Epoch(pub(crate) u8);
 
 /// Message of one [`Guard`](crate::Guard) to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -244,7 +260,8 @@ mod tests {
         let description = Description::new(node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), true);
         let mut digest = Digest::default();
         digest.replace(u64::MAX - 1, 0, u64::MAX);
-        let relay_to = Some(Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into()));
+        let address = Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into());
+        let relay_to = Some(Requester { address, epoch: Epoch(u8::MAX) });
         let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: Some(u64::MAX) };
         let alerts = vec![Alert { target: NodeId(u64::MAX), conclusion }; ALERTS_MAX];
         for body in [Body::Ack { description, relay_to }, Body::Alerts(alerts)] {

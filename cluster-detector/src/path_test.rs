@@ -10,7 +10,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Body, Description, Message, NodeId},
+    message::{Body, Description, Epoch, Message, NodeId},
 };
 
 const TRANSPORTS: [Transport; 2] = [Transport::Udp, Transport::Tcp];
@@ -77,7 +77,13 @@ impl PathTest {
                 add(
                     *address,
                     by,
-                    Body::PingRequest { target, address: self.local_address, transport, round: 0 },
+                    Body::PingRequest {
+                        target,
+                        address: self.local_address,
+                        transport,
+                        round: 0,
+                        epoch: Epoch::default(),
+                    },
                 );
             }
         }
@@ -94,7 +100,7 @@ impl PathTest {
                     paths.other_node = Some(description.node.name().clone());
                     continue;
                 }
-                Body::IndirectAck { description, address }
+                Body::IndirectAck { description, address, .. }
                     if is_peer
                         && *description.node.name() == self.local
                         && (!self.is_advertised || Some(address.address) == self.local_address) =>

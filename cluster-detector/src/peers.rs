@@ -11,7 +11,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Conclusion, Description, NodeId, Revision},
+    message::{Conclusion, Description, Epoch, NodeId, Revision},
     route::{Location, Route},
 };
 
@@ -29,6 +29,7 @@ pub(crate) struct Peer {
     pub(crate) is_frozen: bool,
     pub(crate) is_guarded: bool,
     pub(crate) revision: Revision,
+    pub(crate) epoch: Epoch,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
@@ -258,6 +259,7 @@ impl Peers {
             is_frozen: false,
             is_guarded: false,
             revision: Revision::default(),
+            epoch: Epoch::default(),
             incarnation: None,
             has_left: false,
             is_restored: false,
@@ -296,6 +298,9 @@ impl Peers {
             return false;
         }
         self.digest.replace(id.0, peer.version, version);
+        if liveness.is_dead() {
+            peer.epoch.0 = peer.epoch.0.wrapping_add(1);
+        }
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
         peer.set_connected(peer.connection != ConnectionAge::None);
         // The node may run on without its daemon.

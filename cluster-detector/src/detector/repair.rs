@@ -8,7 +8,7 @@ use cluster_datagram::Endpoint;
 
 use super::Detector;
 use crate::{
-    message::{Body, NodeId},
+    message::{ALERTS_MAX, Body, NodeId},
     peers::{ConnectionAge, around},
 };
 
@@ -33,10 +33,32 @@ impl Detector {
         {
             self.start_probe(id);
         }
+        if other.is_some() && disputed.is_none() {
+            self.send_dead_peers();
+        }
         let dead = next_in_turn(self.peers.dead(), self.dead_position);
         self.dead_position = dead.unwrap_or(self.id);
         self.test_port_of_unreachable(self.dead_position, ConnectionAge::New);
         self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
+    }
+
+    /// Sends some dead peers to the predecessor, which may have lost several alerts.
+    fn send_dead_peers(&mut self) {
+        let Some((predecessor, _)) = self.watched.filter(|_| !self.peers.dead().is_empty()) else { return };
+        let dead = around(self.peers.dead(), NodeId(self.random.u64(..))).take(ALERTS_MAX).collect();
+        self.send(self.peers.endpoints([&predecessor], self.transports()), Body::DeadPeers(dead));
+    }
+
+    /// Probes the living peers that are dead for the successor. A daemon with suspects waits for a later message,
+    /// because it may be overloaded.
+    pub(super) fn handle_dead_peers(&mut self, mut ids: Vec<NodeId>) {
+        let is_alive = |id: &NodeId| self.peers.alive().contains(id);
+        if !self.probes.keys().any(is_alive) {
+            ids.retain(is_alive);
+            for id in ids {
+                self.start_probe(id);
+            }
+        }
     }
 
     /// Asks a witness about the next unwatched peer. Such a peer is in no digest after its death, so nothing else
@@ -44,10 +66,11 @@ impl Detector {
     pub(super) fn ask_about_unwatched(&mut self) {
         let Some(target) = next_in_turn(self.peers.unwatched(), self.unwatched_position) else { return };
         self.unwatched_position = target;
+        let epoch = self.peers.get(target).map(|peer| peer.epoch).unwrap_or_default();
         let witnesses = self.peers.witnesses(target, |id| self.probes.contains_key(id), &mut self.random);
         for &transport in self.transports() {
             let to = witnesses.first().map(|&address| Endpoint { address, transport });
-            let request = Body::PingRequest { target, address: None, transport, round: NO_ROUND };
+            let request = Body::PingRequest { target, address: None, transport, round: NO_ROUND, epoch };
             self.send(to.into_iter().collect(), request);
         }
     }

@@ -4,7 +4,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{ALERTS_MAX, Body, Message, NodeId},
+    message::{ALERTS_MAX, Body, Message, NodeId, Requester},
     output::Output,
     route::Search,
 };
@@ -24,7 +24,7 @@ impl Detector {
         self.ping(destinations, None);
     }
 
-    pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Endpoint>) {
+    pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Requester>) {
         let body = match (&self.sweep, relay_to) {
             (Some(_), None) => self.watch_request(),
             _ => Body::Ping { description: self.local.clone(), relay_to },

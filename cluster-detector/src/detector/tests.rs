@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use cluster_core::Node;
 
 use super::*;
-use crate::message::ALERTS_MAX;
+use crate::message::{ALERTS_MAX, Message};
 
 /// By default, macOS allows a process 256 descriptors.
 #[test]

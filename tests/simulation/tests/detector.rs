@@ -256,6 +256,37 @@ fn a_lost_conclusion_and_a_lost_description_are_repaired() {
 }
 
 #[test]
+fn several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
+    for mut cluster in clusters(&[100]) {
+        (0..4).for_each(|node| cluster.set(node, Machine::Off));
+        cluster.run_for(ms(800));
+        cluster.blocked.extend((0..100).map(|other| (other, 7)));
+        cluster.run_for(ms(650));
+        cluster.blocked.clear();
+        assert!((0..4).filter(|node| cluster.sees(7, *node)).count() > 1);
+        cluster.run_until(ms(3_000), Detectors::agrees);
+        assert!(conclusions(&cluster).iter().all(|(node, _)| *node < 4));
+    }
+}
+
+#[test]
+fn an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
+    // The broken link needs witnesses. With some phases, the pause begins while an answer is on its way to node 2.
+    for (seed, phase) in (0..10).flat_map(|seed| (0..40).map(move |step| (seed, ms(20 * step)))) {
+        let mut cluster = Detectors::new(seed, 4);
+        cluster.delay = (ms(20), ms(1));
+        cluster.blocked.extend([(0, 1), (1, 0)]);
+        cluster.run_for(ms(2_000) + phase);
+        cluster.set(2, Machine::Frozen);
+        cluster.set(0, Machine::Off);
+        cluster.run_for(ms(3_000));
+        cluster.set(2, Machine::Running);
+        cluster.run_until(ms(3_000), Detectors::agrees);
+        assert!(cluster.findings.iter().all(|finding| finding.liveness.is_dead()), "{:?}", cluster.findings);
+    }
+}
+
+#[test]
 fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
     for seed in SEEDS {
         // Each list lacks a different third of the nodes.
