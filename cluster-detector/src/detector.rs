@@ -190,7 +190,7 @@ impl Detector {
         if id == self.id {
             return;
         }
-        if self.peers.locate(id, name, location) && !self.peers.alive().contains(&id) {
+        if self.peers.locate(id, name, location, &mut self.random) && !self.peers.alive().contains(&id) {
             self.probes.remove(&id);
             self.unprobed.insert(id);
         }

@@ -107,8 +107,8 @@ pub(crate) struct Requester {
     pub(crate) epoch: Epoch,
 }
 
-/// Number of times that an observer has found a peer dead, modulo 256. An indirect answer repeats the epoch of its
-/// request, like SWIM's sequence number. A slow witness can pass on an answer seconds after the death of its sender.
+/// Counter of an observer, which starts at a random value and advances when a peer is found dead. An indirect answer
+/// repeats the epoch of its request, like SWIM's sequence number. A slow witness can pass it on after the death.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Epoch(pub(crate) u8);
 

@@ -30,6 +30,8 @@ pub(crate) struct Peer {
     pub(crate) is_guarded: bool,
     pub(crate) revision: Revision,
     pub(crate) epoch: Epoch,
+    /// Witness that has passed on the last indirect answer. In a partial partition, few others can.
+    pub(crate) witness: Option<NodeId>,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
@@ -214,11 +216,17 @@ impl Peers {
     }
 
     /// Replaces the location of a peer, which is added if it is new. Returns whether it is new or has moved.
-    pub(crate) fn locate(&mut self, id: NodeId, name: &NodeName, location: Location) -> bool {
+    pub(crate) fn locate(
+        &mut self,
+        id: NodeId,
+        name: &NodeName,
+        location: Location,
+        random: &mut fastrand::Rng,
+    ) -> bool {
         let is_new = self.get(id).is_none();
         self.release_hosts(id);
         location.hosts.iter().for_each(|host| *self.hosts.entry(*host).or_default() += 1);
-        self.entry(id, name).route.set_location(location) || is_new
+        self.entry(id, name, random).route.set_location(location) || is_new
     }
 
     fn release_hosts(&mut self, id: NodeId) {
@@ -230,7 +238,8 @@ impl Peers {
         }
     }
 
-    /// Returns the addresses of random living peers, other than `target`. Suspects are the last choice.
+    /// Returns the addresses of random living peers, other than `target`. Its last witness is the first choice, and
+    /// suspects are the last one.
     pub(crate) fn witnesses(
         &self,
         target: NodeId,
@@ -240,6 +249,12 @@ impl Peers {
         let others = around(&self.alive, NodeId(random.u64(..))).filter(|id| *id != target);
         let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
         random.shuffle(&mut candidates);
+        if let Some(last) =
+            self.get(target).and_then(|peer| peer.witness).filter(|id| self.alive.contains(id))
+        {
+            candidates.retain(|id| *id != last);
+            candidates.insert(0, last);
+        }
         candidates.sort_by_key(is_suspect);
         candidates.iter().filter_map(|id| self.get(*id)?.route.address()).take(WITNESSES).collect()
     }
@@ -251,7 +266,7 @@ impl Peers {
     }
 
     /// Returns a peer, which is added if it is new.
-    fn entry(&mut self, id: NodeId, name: &NodeName) -> &mut Peer {
+    fn entry(&mut self, id: NodeId, name: &NodeName, random: &mut fastrand::Rng) -> &mut Peer {
         self.all.entry(id).or_insert_with(|| Peer {
             name: name.clone(),
             route: Route::default(),
@@ -259,7 +274,8 @@ impl Peers {
             is_frozen: false,
             is_guarded: false,
             revision: Revision::default(),
-            epoch: Epoch::default(),
+            epoch: Epoch(random.u8(..)),
+            witness: None,
             incarnation: None,
             has_left: false,
             is_restored: false,

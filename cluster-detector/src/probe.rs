@@ -38,6 +38,8 @@ pub(crate) struct Probe {
     /// Number of rounds in which a witness has replied, and the last of them.
     witnessed: u32,
     last_witnessed: Option<u32>,
+    /// Rounds that the fastest reply of a witness has taken.
+    round_trip: Option<u32>,
     /// Value of `witnessed` that allows a conclusion.
     required: u32,
     /// Conclusion of another observer.
@@ -56,6 +58,7 @@ impl Probe {
             round: 0,
             witnessed: 0,
             last_witnessed: None,
+            round_trip: None,
             required: ROUNDS - DIRECT_ROUNDS,
             hearsay: None,
             port: None,
@@ -72,6 +75,7 @@ impl Probe {
         if round <= self.round && self.last_witnessed < Some(round) {
             self.last_witnessed = Some(round);
             self.witnessed += 1;
+            self.round_trip = Some(self.round_trip.unwrap_or(ROUNDS).min(self.round - round));
         }
     }
 
@@ -178,7 +182,13 @@ impl Probe {
     /// Whether the other members need the conclusion. Without witnesses, the observer itself may be the
     /// cause.
     pub(crate) fn is_alerting(&self) -> bool {
-        self.hearsay.is_none() && self.witnessed >= self.required
+        self.hearsay.is_none() && self.is_witnessed()
+    }
+
+    /// Whether enough rounds have had a witness. The verification of an alert lasts a further round trip, because the
+    /// suspect may be slower than the witnesses.
+    fn is_witnessed(&self) -> bool {
+        self.witnessed >= (self.required + self.round_trip.unwrap_or(0)).min(ROUNDS - DIRECT_ROUNDS)
     }
 
     /// Returns the liveness of the peer and the start that it is about, if the probe is over.
@@ -199,7 +209,7 @@ impl Probe {
         let has_expired = self.round >= grace_rounds;
         if peer.is_alive() {
             // A last survivor has no witnesses, and decides after the grace period.
-            let is_over = has_expired || (self.witnessed >= self.required && !has_grace);
+            let is_over = has_expired || (self.is_witnessed() && !has_grace);
             return is_over.then_some((liveness, peer.incarnation));
         }
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;

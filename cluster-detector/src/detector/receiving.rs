@@ -96,6 +96,7 @@ impl Detector {
                 let id = NodeId::of(description.node.name());
                 let is_fresh = self.peers.get(id).is_some_and(|peer| peer.epoch == epoch);
                 if is_fresh && !self.peers.is_superseded(&description) {
+                    self.peers.get_mut(id).into_iter().for_each(|peer| peer.witness = Some(sender));
                     // The peer may not know the address of the local node either.
                     if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
                         self.ping(vec![address], None);

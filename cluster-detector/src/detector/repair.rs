@@ -14,6 +14,8 @@ use crate::{
 
 /// Round of a request outside of a probe. No probe reaches it, so the reply counts for none.
 const NO_ROUND: u32 = u32::MAX;
+/// Maximum number of probes that a list of dead peers starts. In a partial partition, neighbours never agree.
+const DISPUTED_PROBES_MAX: usize = 8;
 
 impl Detector {
     /// Probes a peer in which the digests differ, and pings peers that do not answer.
@@ -55,7 +57,7 @@ impl Detector {
         let is_alive = |id: &NodeId| self.peers.alive().contains(id);
         if !self.probes.keys().any(is_alive) {
             ids.retain(is_alive);
-            for id in ids {
+            for id in ids.into_iter().take(DISPUTED_PROBES_MAX) {
                 self.start_probe(id);
             }
         }

@@ -256,7 +256,8 @@ fn a_lost_conclusion_and_a_lost_description_are_repaired() {
 }
 
 #[test]
-fn several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
+#[ignore = "make sim"]
+fn sim_several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
     for mut cluster in clusters(&[100]) {
         (0..4).for_each(|node| cluster.set(node, Machine::Off));
         cluster.run_for(ms(800));
@@ -272,7 +273,7 @@ fn several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_the_c
 #[test]
 fn an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
     // The broken link needs witnesses. With some phases, the pause begins while an answer is on its way to node 2.
-    for (seed, phase) in (0..10).flat_map(|seed| (0..40).map(move |step| (seed, ms(20 * step)))) {
+    for (seed, phase) in (0..20).flat_map(|seed| (0..40).map(move |step| (seed, ms(20 * step)))) {
         let mut cluster = Detectors::new(seed, 4);
         cluster.delay = (ms(20), ms(1));
         cluster.blocked.extend([(0, 1), (1, 0)]);
@@ -280,9 +281,41 @@ fn an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
         cluster.set(2, Machine::Frozen);
         cluster.set(0, Machine::Off);
         cluster.run_for(ms(3_000));
+        if seed % 2 == 0 {
+            cluster.restore(1);
+        }
         cluster.set(2, Machine::Running);
         cluster.run_until(ms(3_000), Detectors::agrees);
-        assert!(cluster.findings.iter().all(|finding| finding.liveness.is_dead()), "{:?}", cluster.findings);
+        cluster.findings.retain(|finding| (finding.subject, finding.liveness) == (0, Liveness::Alive));
+        assert_eq!(cluster.findings, []);
+    }
+}
+
+#[test]
+#[ignore = "make sim"]
+fn sim_no_node_flaps_if_only_one_witness_reaches_both_sides() {
+    for mut cluster in clusters(&[30]) {
+        cluster.cut_off(0..15);
+        cluster.blocked.retain(|&(from, to)| from != 0 && to != 0);
+        cluster.run_for(ms(30_000));
+        cluster.findings.clear();
+        cluster.run_for(ms(30_000));
+        assert_eq!(conclusions(&cluster), []);
+    }
+}
+
+/// The alerts of the other side arrive just after the end of the partition.
+#[test]
+fn a_short_partition_of_a_slow_network_causes_no_conclusion_within_a_side() {
+    for mut cluster in (0..60).map(|seed| Detectors::new(seed, 12)) {
+        cluster.delay = (ms(100), ms(200));
+        cluster.run_for(ms(2_000));
+        cluster.cut_off(0..6);
+        cluster.run_for(ms(1_800));
+        cluster.blocked.clear();
+        cluster.run_for(ms(5_000));
+        cluster.findings.retain(|finding| (finding.observer < 6) == (finding.subject < 6));
+        assert_eq!(cluster.findings, []);
     }
 }
 
