@@ -19,7 +19,7 @@ use crate::{
     message::{Alert, Body, Conclusion, Description, NodeId},
     options::Options,
     output::Output,
-    peers::{Peer, Peers, WITNESSES, around},
+    peers::{GRACE_PERIOD, Peer, Peers, WITNESSES, around},
     probe::{PortState, Probe, ROUNDS},
     route::{Location, Search},
 };
@@ -36,8 +36,6 @@ mod watching;
 pub(crate) const RING_INTERVAL: Duration = Duration::from_millis(500);
 /// Time without any message after which a node sends no ring messages. So a ring message shows both directions.
 const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
-/// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
-const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
 /// of many nodes takes few steps.
 const WIDENING: usize = 4;

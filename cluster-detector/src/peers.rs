@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     ops::Bound,
+    time::{Duration, Instant},
 };
 
 use cluster_core::{Liveness, NodeName, Observation};
@@ -15,6 +16,8 @@ use crate::{
     route::{Location, Route},
 };
 
+/// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Witnesses in each round.
 pub(crate) const WITNESSES: usize = 2;
 /// Number of members among which witnesses are chosen that are not suspects themselves.
@@ -30,6 +33,7 @@ pub(crate) struct Peer {
     pub(crate) is_guarded: bool,
     pub(crate) revision: Revision,
     pub(crate) epoch: Epoch,
+    pub(crate) answered_at: Option<Instant>,
     /// Witness that has passed on the last indirect answer. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
     /// Start that the liveness is about, and whether that start has announced that it left.
@@ -199,8 +203,13 @@ impl Peers {
         peer.is_some_and(|peer| peer.supersedes(description.node.incarnation()))
     }
 
-    /// Whether the conclusion of another observer is news about the current start of a peer.
-    pub(crate) fn applies(&self, target: NodeId, conclusion: Conclusion) -> bool {
+    /// Whether the conclusion of another observer is news about the current start of a peer. An answer within the
+    /// grace period refutes [`Liveness::Frozen`].
+    pub(crate) fn applies(&self, target: NodeId, conclusion: Conclusion, now: Instant) -> bool {
+        let answered_at = self.get(target).and_then(|peer| peer.answered_at);
+        if conclusion.liveness == Liveness::Frozen && answered_at.is_some_and(|at| now < at + GRACE_PERIOD) {
+            return false;
+        }
         let is_news =
             |peer: &Peer| !peer.has_died(conclusion.incarnation) && !peer.supersedes(conclusion.incarnation);
         conclusion.liveness.is_dead() && self.get(target).is_some_and(is_news)
@@ -275,6 +284,7 @@ impl Peers {
             is_guarded: false,
             revision: Revision::default(),
             epoch: Epoch(random.u8(..)),
+            answered_at: None,
             witness: None,
             incarnation: None,
             has_left: false,

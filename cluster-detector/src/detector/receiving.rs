@@ -113,7 +113,7 @@ impl Detector {
                 self.ping(to.collect(), Some(Requester { address: from, epoch }));
             }
             Body::Nack { target, round, conclusion } => {
-                let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion));
+                let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion, now));
                 if conclusion.is_some() && self.peers.unwatched().contains(&target) {
                     self.start_probe(target);
                 }
@@ -124,13 +124,13 @@ impl Detector {
                     }
                 }
             }
-            Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert)),
+            Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert, now)),
             Body::DeadPeers(ids) => self.handle_dead_peers(ids),
         }
     }
 
-    fn handle_alert(&mut self, Alert { target, conclusion }: Alert) {
-        if self.peers.applies(target, conclusion) {
+    fn handle_alert(&mut self, Alert { target, conclusion }: Alert, now: Instant) {
+        if self.peers.applies(target, conclusion, now) {
             let is_new = !self.probes.contains_key(&target);
             self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
             if is_new {
@@ -180,7 +180,9 @@ impl Detector {
     fn handle_answer(&mut self, id: NodeId, now: Instant) {
         self.probes.remove(&id);
         self.unprobed.remove(id);
-        self.peers.get_mut(id).into_iter().for_each(|peer| peer.is_reconnected = false);
+        if let Some(peer) = self.peers.get_mut(id) {
+            (peer.answered_at, peer.is_reconnected) = (Some(now), false);
+        }
         self.sweep.iter_mut().for_each(|sweep| _ = sweep.awaited.remove(&id));
         if self.watched.is_some_and(|(watched, _)| watched == id) {
             self.watch(id, now);

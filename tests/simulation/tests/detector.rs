@@ -304,6 +304,22 @@ fn sim_no_node_flaps_if_only_one_witness_reaches_both_sides() {
     }
 }
 
+/// An overloaded daemon answers in bursts, while copies of the alert are still on their way.
+#[test]
+fn a_frozen_node_that_has_answered_again_has_a_new_grace_period() {
+    for mut cluster in clusters(&[10]) {
+        cluster.set(0, Machine::Frozen);
+        cluster.run_until(GRACE_MAX, |cluster| !cluster.findings.is_empty());
+        cluster.set(0, Machine::Running);
+        cluster.run_for(ms(5));
+        cluster.findings.clear();
+        cluster.set(0, Machine::Frozen);
+        cluster.run_for(ms(3_000));
+        assert_eq!(conclusions(&cluster), []);
+        cluster.run_until(ms(2_500), Detectors::agrees);
+    }
+}
+
 /// The alerts of the other side arrive just after the end of the partition.
 #[test]
 fn a_short_partition_of_a_slow_network_causes_no_conclusion_within_a_side() {
