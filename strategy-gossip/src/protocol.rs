@@ -29,8 +29,7 @@ pub use self::received::Received;
 pub(crate) use self::received::{ALL, Tally};
 use self::{
     destinations::Destinations,
-    fetch::Fetch,
-    member_list::FETCH_INTERVAL_MIN,
+    fetch::{FETCH_INTERVAL_MIN, Fetch},
     peers::{EARLIER_IGNORED_FOR, PeerUpdate, Peers},
     schedule::Schedule,
     watcher::is_watcher,

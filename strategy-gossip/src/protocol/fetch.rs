@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 
 use cluster_sdk::NodeName;
 
+/// First and longest time after which a node requests the member list again, if other nodes still know more
+/// members. The time doubles. The first list may be incomplete, because its source is new too, or is overloaded.
+pub(super) const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(super) const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Wait of a new node for other answers, before its first request. The second value is the random part.
 const FIRST_REQUEST_WAIT: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(25));
 /// Time after which a request or a page counts as lost.

@@ -8,7 +8,11 @@ use std::{
 
 use cluster_sdk::NodeName;
 
-use super::{Protocol, fetch::Fetch, watcher::is_watcher};
+use super::{
+    Protocol,
+    fetch::{FETCH_INTERVAL_MAX, FETCH_INTERVAL_MIN, Fetch},
+    watcher::is_watcher,
+};
 use crate::{
     message::{Content, Heartbeat, Message, Page, Request},
     protection::DATAGRAM_BYTES_MAX,
@@ -19,10 +23,6 @@ use crate::{
 const REQUESTED_PAGES_MAX: usize = 32;
 /// Maximum number of pages of the member list that are sent per second.
 const PAGES_PER_SECOND_MAX: u32 = 500;
-/// First and longest time after which a node requests the member list again, if other nodes still know more
-/// members. The time doubles. The first list may be incomplete, because its source is new too, or is overloaded.
-pub(super) const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 impl Protocol {
     /// Starts to request the member list, if the sender of the heartbeat knows more members.
