@@ -14,6 +14,7 @@ use self::{
     watcher::{Sweep, Watchers},
 };
 use crate::{
+    backlog::Backlog,
     budget::Unprobed,
     digest::Digest,
     message::{Alert, Body, Conclusion, Description, NodeId},
@@ -77,6 +78,7 @@ pub struct Detector {
     sweep: Option<Sweep>,
     ring_message_at: Instant,
     round_at: Option<Instant>,
+    backlog: Backlog,
     random: fastrand::Rng,
     outputs: VecDeque<Output>,
 }
@@ -111,6 +113,7 @@ impl Detector {
             sweep: None,
             ring_message_at: now,
             round_at: None,
+            backlog: Backlog::default(),
             random,
             outputs: VecDeque::new(),
         }
@@ -225,10 +228,29 @@ impl Detector {
     }
 
     /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
-    /// first.
+    /// first, or use [`Detector::handle_backlog`].
     pub fn handle_timeout(&mut self, now: Instant) {
+        self.backlog.end(now);
+        self.handle_deadlines(true, now);
+    }
+
+    /// Replaces [`Detector::handle_timeout`] after a batch of `datagrams`, if further ones wait.
+    ///
+    /// They may be answers, so the round continues. Otherwise, a slow daemon would cause more answers in each round
+    /// than it reads. They may also be pings that stay unread beyond the grace period, so recent answers are repeated.
+    pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
+        if self.has_reception(now) {
+            for (to, relay_to) in self.backlog.take_repetitions(now) {
+                self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to });
+            }
+        }
+        let may_end_round = self.backlog.add_batch(datagrams);
+        self.handle_deadlines(may_end_round, now);
+    }
+
+    fn handle_deadlines(&mut self, may_end_round: bool, now: Instant) {
         self.tcp_until.take_if(|until| *until <= now);
-        if self.round_at.take_if(|due| *due <= now).is_some() {
+        if may_end_round && self.round_at.take_if(|due| *due <= now).is_some() {
             self.run_round();
         }
         if let Some((watched, _)) = self.watched.filter(|(_, late_at)| *late_at <= now) {
@@ -384,9 +406,12 @@ impl Detector {
         self.watched = Some((id, now + RING_INTERVAL + self.round_time()));
     }
 
+    fn has_reception(&self, now: Instant) -> bool {
+        now <= self.received_at + RECEPTION_AGE_MAX
+    }
+
     fn send_ring_message(&mut self, now: Instant) {
-        let has_reception = now <= self.received_at + RECEPTION_AGE_MAX;
-        let successor = around(self.peers.alive(), self.id).next().filter(|_| has_reception);
+        let successor = around(self.peers.alive(), self.id).next().filter(|_| self.has_reception(now));
         let address = successor.and_then(|id| self.peers.get(id)?.route.address());
         self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Ring);
     }

@@ -21,6 +21,8 @@
 //! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only
 //!    by TCP, all pings and alerts use both protocols.
 //! 9. A daemon without a node is a *watcher*. It pings the members in turn, and receives their alerts.
+//! 10. A daemon that falls behind with its datagrams prolongs its rounds, as with the local health of [Lifeguard].
+//!     It repeats its recent answers, because the next pings of their observers may still be unread.
 //!
 //! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
 //! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
@@ -31,6 +33,7 @@
 //! [Lifeguard]: https://arxiv.org/abs/1707.00788
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
+mod backlog;
 mod budget;
 mod detector;
 mod digest;

@@ -68,14 +68,14 @@ impl Detector {
         match body {
             Body::Ring | Body::Guard(_) => {}
             Body::Ping { description, relay_to } => {
-                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to });
+                self.answer(from, relay_to, now);
                 if NodeId::of(description.node.name()) == sender {
                     self.update_description(description);
                 }
             }
             Body::Watch { lease_seconds } => {
                 self.watchers.subscribe(from, lease_seconds, now);
-                self.send(vec![from], Body::Ack { description: self.local.clone(), relay_to: None });
+                self.answer(from, None, now);
             }
             Body::Ack { description, relay_to } => {
                 if let Some(Requester { address: observer, epoch }) = relay_to {
@@ -127,6 +127,11 @@ impl Detector {
             Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert, now)),
             Body::DeadPeers(ids) => self.handle_dead_peers(ids),
         }
+    }
+
+    fn answer(&mut self, to: Endpoint, relay_to: Option<Requester>, now: Instant) {
+        self.backlog.add_answer((to, relay_to), now);
+        self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to });
     }
 
     fn handle_alert(&mut self, Alert { target, conclusion }: Alert, now: Instant) {

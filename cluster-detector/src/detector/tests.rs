@@ -7,32 +7,98 @@ use cluster_core::Node;
 use super::*;
 use crate::message::{ALERTS_MAX, Message};
 
-/// By default, macOS allows a process 256 descriptors.
-#[test]
+fn describe(number: u32) -> Description {
+    Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false)
+}
+
+fn id(number: u32) -> NodeId {
+    NodeId::of(describe(number).node.name())
+}
+
+fn address(number: u32) -> SocketAddr {
+    (Ipv4Addr::from(0x0a00_0000 + number), 7950).into()
+}
+
+fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {
+    let message = Message { sender: id(from), incarnation: None, digest: detector.digest(), body };
+    detector.handle_message(Endpoint::udp(address(from)), message, now);
+}
+
+/// Returns the detector of node 0, and the time at which all other nodes have answered it.
 #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
-fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
+fn cluster(size: u32) -> (Detector, Instant) {
     let now = Instant::now();
-    let describe = |number: u32| Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false);
-    let id = |number| NodeId::of(describe(number).node.name());
-    let address = |number: u32| SocketAddr::from((Ipv4Addr::from(0x0a00_0000 + number), 7950));
     let options = Options { timeout: Duration::from_millis(800), port: 7950, seed: 1 };
     let mut detector = Detector::new(options, describe(0), now);
-    let receive = |detector: &mut Detector, from, body| {
-        let message = Message { sender: id(from), incarnation: None, digest: detector.digest(), body };
-        detector.handle_message(Endpoint::udp(address(from)), message, now);
-    };
-    for number in 1..500 {
+    for number in 1..size {
         detector.set_member(describe(number).node.name(), Location::at(address(number).ip()), true, now);
-        receive(&mut detector, number, Body::Ack { description: describe(number), relay_to: None });
+        receive(&mut detector, number, Body::Ack { description: describe(number), relay_to: None }, now);
     }
     detector.outputs.clear();
+    (detector, now)
+}
 
+/// By default, macOS allows a process 256 descriptors.
+#[test]
+fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
+    let (mut detector, now) = cluster(500);
     let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: None };
     let alerts = Vec::from_iter((2..500).map(|number| Alert { target: id(number), conclusion }));
     for alerts in alerts.chunks(ALERTS_MAX) {
-        receive(&mut detector, 1, Body::Alerts(alerts.to_vec()));
+        receive(&mut detector, 1, Body::Alerts(alerts.to_vec()), now);
     }
 
     let sockets = detector.outputs.iter().filter(|output| matches!(output, Output::Connect(..))).count();
     assert!((1..=256 / 4).contains(&sockets), "{sockets}");
+}
+
+#[test]
+fn repeated_lists_of_dead_peers_start_few_probes() {
+    let (mut detector, now) = cluster(500);
+    for ids in Vec::from_iter((2..500).map(id)).chunks(ALERTS_MAX) {
+        receive(&mut detector, 1, Body::DeadPeers(ids.to_vec()), now);
+    }
+    assert!((1..=10).contains(&detector.probes.len()), "{}", detector.probes.len());
+}
+
+#[test]
+fn an_endless_flood_does_not_hide_a_death() {
+    let (mut detector, began) = cluster(2);
+    for millisecond in 0..3_000 {
+        detector.handle_backlog(64, began + Duration::from_millis(millisecond));
+    }
+    assert!(!detector.is_alive(describe(1).node.name()));
+}
+
+/// Returns the times of the answers to one ping, which a backlog of a minute follows.
+fn answers_in_backlog(reads_messages: bool) -> Vec<Duration> {
+    let (mut detector, began) = cluster(3);
+    receive(&mut detector, 2, Body::Ping { description: describe(2), relay_to: None }, began);
+    let mut times = Vec::new();
+    for time in (0..600).map(|batch| batch * Duration::from_millis(100)) {
+        if reads_messages {
+            receive(&mut detector, 1, Body::Ring, began + time);
+        }
+        detector.handle_backlog(64, began + time);
+        while let Some(output) = detector.poll_output() {
+            if let Output::Send(to, Message { body: Body::Ack { .. }, .. }) = output {
+                assert_eq!(to, [Endpoint::udp(address(2))]);
+                times.push(time);
+            }
+        }
+    }
+    times
+}
+
+#[test]
+fn a_daemon_with_a_backlog_repeats_an_answer_twice_in_each_grace_period_for_a_limited_time() {
+    let times = answers_in_backlog(true);
+    assert!(times.windows(2).all(|pair| pair[1] <= pair[0] + GRACE_PERIOD / 2), "{times:?}");
+    assert!((10..30).contains(&times.last().unwrap().as_secs()), "{times:?}");
+}
+
+/// Such a daemon only sends, and must be reported.
+#[test]
+fn a_daemon_that_reads_only_foreign_datagrams_repeats_no_answer() {
+    assert_eq!(answers_in_backlog(false), [Duration::ZERO]);
 }

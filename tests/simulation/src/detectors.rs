@@ -20,6 +20,9 @@ const PORT: u16 = 7950;
 const FIRST_ADDRESS: u32 = 0x0a00_0000;
 /// Number of the first machine that does not exist.
 const ABSENT: usize = 100_000;
+/// Datagrams that the receive buffer of a daemon holds on Linux, and that the daemon reads at a time.
+const BUFFER_DATAGRAMS: usize = 2_500;
+const BATCH_DATAGRAMS: usize = 64;
 
 /// State of a machine and its daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +90,8 @@ struct Simulated {
     machine: Machine,
     /// Inputs that wait while the daemon is frozen.
     waiting: Vec<Input>,
+    /// Receive buffer, if the daemon is slow.
+    buffer: Option<Vec<(Endpoint, Message)>>,
     due: Option<Duration>,
 }
 
@@ -97,6 +102,15 @@ enum Input {
     /// The node has pinged its connections, and these nodes have not answered.
     Tested(Vec<usize>),
     Timeout,
+    /// A slow daemon has finished its last batch. It needs this time for each datagram.
+    Batch(Duration),
+}
+
+impl Simulated {
+    fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
+        self.guard.iter_mut().for_each(|guard| guard.handle_message(&self.detector, from, &message, now));
+        self.detector.handle_message(from, message, now);
+    }
 }
 
 impl Detectors {
@@ -141,6 +155,7 @@ impl Detectors {
                 guard: None,
                 machine: Machine::Running,
                 waiting: Vec::new(),
+                buffer: None,
                 due: None,
             });
             for old in 0..new {
@@ -208,6 +223,12 @@ impl Detectors {
         for input in waiting.into_iter().chain([Input::Timeout]) {
             self.plan(Duration::ZERO, node, input);
         }
+    }
+
+    /// Gives a daemon a CPU limit: it needs this time to receive or send one datagram.
+    pub fn throttle(&mut self, node: usize, datagram_time: Duration) {
+        self.nodes[node].buffer = Some(Vec::new());
+        self.plan(Duration::ZERO, node, Input::Batch(datagram_time));
     }
 
     /// Starts a daemon whose node has an incarnation.
@@ -361,12 +382,12 @@ impl Detectors {
                 node.due.take_if(|due| *due <= at);
             }
             match (node.machine, input) {
-                (Machine::Running, Input::Message(from, message)) => {
-                    node.guard
-                        .iter_mut()
-                        .for_each(|it| it.handle_message(&node.detector, from, &message, now));
-                    node.detector.handle_message(from, message, now);
-                }
+                (Machine::Running, Input::Message(from, message)) => match &mut node.buffer {
+                    Some(buffer) if buffer.len() < BUFFER_DATAGRAMS => buffer.push((from, message)),
+                    Some(_) => {}
+                    None => node.handle_message(from, message, now),
+                },
+                (_, Input::Batch(datagram_time)) => self.run_batch(number, datagram_time),
                 (Machine::Running, Input::Tested(silent)) => self.finish_test(number, silent),
                 (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
                 (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
@@ -380,6 +401,26 @@ impl Detectors {
             }
         }
         self.now = end;
+    }
+
+    /// Lets a slow daemon read some datagrams and handle its deadlines, as the loop of `cluster-host` does.
+    fn run_batch(&mut self, number: usize, datagram_time: Duration) {
+        let (node, now, sent_before) = (&mut self.nodes[number], self.origin + self.now, self.sent);
+        let mut received = 0;
+        if let (Machine::Running, Some(buffer)) = (node.machine, &mut node.buffer) {
+            received = buffer.len().min(BATCH_DATAGRAMS);
+            for (from, message) in Vec::from_iter(buffer.drain(..received)) {
+                node.handle_message(from, message, now);
+            }
+            if received < BATCH_DATAGRAMS {
+                node.detector.handle_timeout(now);
+            } else {
+                node.detector.handle_backlog(received, now);
+            }
+            self.follow(number);
+        }
+        let datagrams = u32::try_from(received as u64 + self.sent - sent_before).unwrap_or(u32::MAX);
+        self.plan(datagram_time * datagrams.max(1), number, Input::Batch(datagram_time));
     }
 
     /// Carries out the outputs of the guard of a node.
@@ -485,7 +526,7 @@ impl Detectors {
         let of_guard = guard.as_ref().and_then(|guard| guard.poll_timeout(detector));
         let due = of_guard.into_iter().fold(detector.poll_timeout(), Instant::min);
         let due = due.saturating_duration_since(self.origin).max(self.now);
-        if self.nodes[node].due.is_none_or(|planned| due < planned) {
+        if self.nodes[node].buffer.is_none() && self.nodes[node].due.is_none_or(|planned| due < planned) {
             self.nodes[node].due = Some(due);
             self.plan(due - self.now, node, Input::Timeout);
         }

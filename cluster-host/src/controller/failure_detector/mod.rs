@@ -22,7 +22,13 @@ use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{info, warn};
 
 pub(crate) use self::paths::test_paths;
-use self::{guard::GuardRuntime, hosts::Hosts, network::Network, socket::Sockets, streams::test_port};
+use self::{
+    guard::GuardRuntime,
+    hosts::Hosts,
+    network::{BATCH_DATAGRAMS_MAX, Network},
+    socket::Sockets,
+    streams::test_port,
+};
 use crate::{clock, config::FailureDetectorConfig, status::Counters};
 
 /// Suggested fix for a member that is up, and does not answer.
@@ -248,7 +254,11 @@ impl FailureDetector {
             });
             let now = clock::now().instant;
             if let Some(detector) = &mut self.detector {
-                detector.handle_timeout(now);
+                if is_flooded {
+                    detector.handle_backlog(BATCH_DATAGRAMS_MAX, now);
+                } else {
+                    detector.handle_timeout(now);
+                }
                 if let (Some(runtime), Some(test)) = (&mut self.guard, test) {
                     runtime.guard.handle_test(detector, test, now);
                 }

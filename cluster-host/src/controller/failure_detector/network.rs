@@ -11,8 +11,8 @@ use crate::{
     status::{Counters, counters::DatagramResult},
 };
 
-/// Maximum number of datagrams that are received before the deadlines are handled.
-const BATCH_DATAGRAMS_MAX: usize = 256;
+/// Maximum number of datagrams that are received before their answers and the ring message are sent.
+pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Network {

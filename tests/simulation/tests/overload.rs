@@ -1,0 +1,61 @@
+//! One daemon has a CPU limit, and all members ping it together.
+//!
+//! These detectors have no handshakes, so a real daemon needs more time. Measure a change with real daemons too.
+#![cfg(test)]
+
+use std::time::Duration;
+
+use simulation::{Detectors, Machine};
+
+const NODES: usize = 300;
+const SLOW: usize = 0;
+const DEAD: usize = 1;
+/// Time for one datagram with 5 % of a core, as measured on a Xeon with 2 GHz.
+const DATAGRAM_TIME: Duration = Duration::from_micros(700);
+
+/// Checks that a later death is the only conclusion after an event, and that the slow daemon catches up.
+fn check_after(event: impl Fn(&mut Detectors)) {
+    for seed in 0..2 {
+        let mut cluster = Detectors::new(seed, NODES);
+        cluster.throttle(SLOW, DATAGRAM_TIME);
+        event(&mut cluster);
+        cluster.findings.clear();
+        cluster.run_for(Duration::from_secs(2));
+        cluster.set(DEAD, Machine::Off);
+        cluster.run_for(Duration::from_secs(20));
+
+        assert_eq!(cluster.findings.iter().find(|it| it.liveness.is_dead() && it.subject != DEAD), None);
+        assert!(cluster.agrees());
+    }
+}
+
+#[test]
+#[ignore = "make sim"]
+fn sim_a_slow_daemon_is_not_reported_after_it_joins() {
+    check_after(|cluster| {
+        cluster.set(SLOW, Machine::Killed);
+        (0..NODES).for_each(|node| cluster.remove(node, SLOW));
+        cluster.run_for(Duration::from_secs(3));
+        cluster.set(SLOW, Machine::Running);
+        (0..NODES).for_each(|node| cluster.introduce(node, SLOW));
+    });
+}
+
+#[test]
+#[ignore = "make sim"]
+fn sim_a_slow_daemon_is_not_reported_after_a_restart_with_saved_state() {
+    check_after(|cluster| {
+        cluster.restore(SLOW);
+        cluster.start_as(SLOW, 2);
+    });
+}
+
+#[test]
+#[ignore = "make sim"]
+fn sim_a_slow_daemon_is_not_reported_after_a_partition() {
+    check_after(|cluster| {
+        cluster.cut_off(0..NODES / 2);
+        cluster.run_for(Duration::from_secs(30));
+        cluster.blocked.clear();
+    });
+}
