@@ -241,7 +241,9 @@ impl Detector {
     pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
         if self.has_reception(now) {
             for (to, relay_to) in self.backlog.take_repetitions(now) {
-                self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to });
+                // Neither message revives a node that was found dead meanwhile.
+                let by_witness = |_| Body::Ack { description: self.local.clone(), relay_to };
+                self.send(vec![to], relay_to.map_or(Body::Ring, by_witness));
             }
         }
         let may_end_round = self.backlog.add_batch(datagrams);

@@ -58,6 +58,7 @@ pub struct Message {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
     /// Ring message: shows the successor in the ring that the sender lives. It has no answer.
+    /// A daemon with a backlog also sends it to the observers that it has answered recently.
     Ring,
     /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
     Ping {

@@ -34,7 +34,7 @@ pub(crate) struct Peer {
     pub(crate) revision: Revision,
     pub(crate) epoch: Epoch,
     pub(crate) answered_at: Option<Instant>,
-    /// Witness that has passed on the last indirect answer. In a partial partition, few others can.
+    /// Witness that has passed on the last indirect answer of a living peer. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,
@@ -326,6 +326,7 @@ impl Peers {
         self.digest.replace(id.0, peer.version, version);
         if liveness.is_dead() {
             peer.epoch.0 = peer.epoch.0.wrapping_add(1);
+            peer.witness = None;
         }
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
         peer.set_connected(peer.connection != ConnectionAge::None);

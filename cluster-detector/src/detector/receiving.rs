@@ -81,6 +81,10 @@ impl Detector {
                 if let Some(Requester { address: observer, epoch }) = relay_to {
                     let body = Body::IndirectAck { description: description.clone(), address: from, epoch };
                     self.send(vec![observer], body);
+                    // The answer may be a repetition, so a dead peer must answer a ping of the witness itself.
+                    if self.peers.dead().contains(&sender) {
+                        return;
+                    }
                 }
                 // If an earlier incarnation answers a probe at the address of the later one, the later one has
                 // ended. A clock was set back then, or the incarnations of the node have no order.

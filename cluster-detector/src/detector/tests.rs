@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use cluster_core::Node;
 
 use super::*;
-use crate::message::{ALERTS_MAX, Message};
+use crate::message::{ALERTS_MAX, Epoch, Message, Requester};
 
 fn describe(number: u32) -> Description {
     Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false)
@@ -70,9 +70,9 @@ fn an_endless_flood_does_not_hide_a_death() {
     assert!(!detector.is_alive(describe(1).node.name()));
 }
 
-/// Returns the times of the answers to one ping, which a backlog of a minute follows.
+/// Returns the times of the answers to one ping of a node that is no member. A backlog of a minute follows the ping.
 fn answers_in_backlog(reads_messages: bool) -> Vec<Duration> {
-    let (mut detector, began) = cluster(3);
+    let (mut detector, began) = cluster(2);
     receive(&mut detector, 2, Body::Ping { description: describe(2), relay_to: None }, began);
     let mut times = Vec::new();
     for time in (0..600).map(|batch| batch * Duration::from_millis(100)) {
@@ -81,8 +81,7 @@ fn answers_in_backlog(reads_messages: bool) -> Vec<Duration> {
         }
         detector.handle_backlog(64, began + time);
         while let Some(output) = detector.poll_output() {
-            if let Output::Send(to, Message { body: Body::Ack { .. }, .. }) = output {
-                assert_eq!(to, [Endpoint::udp(address(2))]);
+            if matches!(output, Output::Send(to, _) if to == [Endpoint::udp(address(2))]) {
                 times.push(time);
             }
         }
@@ -101,4 +100,36 @@ fn a_daemon_with_a_backlog_repeats_an_answer_twice_in_each_grace_period_for_a_li
 #[test]
 fn a_daemon_that_reads_only_foreign_datagrams_repeats_no_answer() {
     assert_eq!(answers_in_backlog(false), [Duration::ZERO]);
+}
+
+#[test]
+fn a_repeated_answer_does_not_revive_a_node_at_an_observer_or_at_a_witness() {
+    for relay_to in [None, Some(Requester { address: Endpoint::udp(address(2)), epoch: Epoch(0) })] {
+        let (mut other, began) = cluster(2);
+        other.peers.set_liveness(id(1), Liveness::Unreachable, 0);
+        let mut slow = Detector::new(other.options, describe(1), began);
+        receive(&mut slow, 0, Body::Ping { description: describe(0), relay_to }, began);
+        slow.outputs.clear();
+        let later = began + GRACE_PERIOD / 2;
+        for now in [began, later] {
+            receive(&mut slow, 3, Body::Ring, now);
+            slow.handle_backlog(64, now);
+        }
+
+        let Some(Output::Send(_, repetition)) = slow.poll_output() else { panic!("no repetition") };
+        other.handle_message(Endpoint::udp(address(1)), repetition, later);
+        assert!(!other.is_alive(slow.name()));
+    }
+}
+
+/// The last witness may lack the news about a later start.
+#[test]
+fn the_witnesses_of_a_dead_peer_change() {
+    let (mut detector, now) = cluster(10);
+    let (address, epoch) = (Endpoint::udp(address(1)), detector.peers.get(id(1)).unwrap().epoch);
+    receive(&mut detector, 2, Body::IndirectAck { description: describe(1), address, epoch }, now);
+    detector.peers.set_liveness(id(1), Liveness::Unreachable, 0);
+
+    let mut first_witness = || detector.peers.witnesses(id(1), |_| false, &mut detector.random)[0];
+    assert!((0..20).any(|_| first_witness() != first_witness()));
 }
