@@ -17,7 +17,7 @@ use crate::{
     backlog::Backlog,
     budget::Unprobed,
     digest::Digest,
-    message::{Alert, Body, Conclusion, Description, NodeId},
+    message::{Alert, Body, Conclusion, Deaths, Description, NodeId},
     options::Options,
     output::Output,
     peers::{GRACE_PERIOD, Peer, Peers, WITNESSES, around},
@@ -241,9 +241,10 @@ impl Detector {
     pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
         if self.has_reception(now) {
             for (to, relay_to) in self.backlog.take_repetitions(now) {
-                // Neither message revives a node that was found dead meanwhile.
-                let by_witness = |_| Body::Ack { description: self.local.clone(), relay_to };
-                self.send(vec![to], relay_to.map_or(Body::Ring, by_witness));
+                self.send(
+                    vec![to],
+                    Body::Ack { description: self.local.clone(), relay_to, deaths: Deaths::NONE },
+                );
             }
         }
         let may_end_round = self.backlog.add_batch(datagrams);

@@ -58,17 +58,18 @@ pub struct Message {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
     /// Ring message: shows the successor in the ring that the sender lives. It has no answer.
-    /// A daemon with a backlog also sends it to the observers that it has answered recently.
     Ring,
     /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
     Ping {
         description: Description,
         relay_to: Option<Requester>,
+        deaths: Deaths,
     },
     /// Answer to a `Ping`. It is also sent to all members when the description changes.
     Ack {
         description: Description,
         relay_to: Option<Requester>,
+        deaths: Deaths,
     },
     /// Request to a witness to ping a suspect, at the address that the witness knows, and at this one.
     PingRequest {
@@ -96,6 +97,7 @@ pub(crate) enum Body {
     /// `Ping` of a watcher. For this time, it also receives the messages that the receiver sends to all members.
     Watch {
         lease_seconds: u32,
+        deaths: Deaths,
     },
     /// Peers that are dead for the sender, at most [`ALERTS_MAX`]. Unlike alerts, they may be out of date.
     DeadPeers(Vec<NodeId>),
@@ -112,6 +114,18 @@ pub(crate) struct Requester {
 /// repeats the epoch of its request, like SWIM's sequence number. A slow witness can pass it on after the death.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Epoch(pub(crate) u8);
+
+/// Number of deaths that the sender of a ping has found so far. The answer repeats it, and refutes only these deaths,
+/// because a slow daemon can answer an old ping after it has become unreachable.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Deaths(pub(crate) u32);
+
+impl Deaths {
+    /// Value in a repeated answer.
+    pub(crate) const NONE: Self = Self(0);
+    /// Value in a new description, which is sent without a ping.
+    pub(crate) const ALL: Self = Self(u32::MAX);
+}
 
 /// Message of one [`Guard`](crate::Guard) to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -265,7 +279,7 @@ mod tests {
         let relay_to = Some(Requester { address, epoch: Epoch(u8::MAX) });
         let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: Some(u64::MAX) };
         let alerts = vec![Alert { target: NodeId(u64::MAX), conclusion }; ALERTS_MAX];
-        for body in [Body::Ack { description, relay_to }, Body::Alerts(alerts)] {
+        for body in [Body::Ack { description, relay_to, deaths: Deaths::ALL }, Body::Alerts(alerts)] {
             let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
             assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
             assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX);

@@ -10,7 +10,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Body, Description, Epoch, Message, NodeId},
+    message::{Body, Deaths, Description, Epoch, Message, NodeId},
 };
 
 const TRANSPORTS: [Transport; 2] = [Transport::Udp, Transport::Tcp];
@@ -70,7 +70,11 @@ impl PathTest {
         for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
         {
             if !paths.outbound.contains(&transport) {
-                add(*address, transport, Body::Ping { description: description.clone(), relay_to: None });
+                add(
+                    *address,
+                    transport,
+                    Body::Ping { description: description.clone(), relay_to: None, deaths: Deaths::NONE },
+                );
             }
             let target = NodeId::of(&self.local);
             for by in TRANSPORTS.into_iter().filter(|_| !paths.inbound.contains(&transport)) {

@@ -12,7 +12,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Conclusion, Description, Epoch, NodeId, Revision},
+    message::{Conclusion, Deaths, Description, Epoch, NodeId, Revision},
     route::{Location, Route},
 };
 
@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     pub(crate) is_guarded: bool,
     pub(crate) revision: Revision,
     pub(crate) epoch: Epoch,
+    /// Value of [`Peers::deaths`] after the last death of this peer.
+    death: Deaths,
     pub(crate) answered_at: Option<Instant>,
     /// Witness that has passed on the last indirect answer of a living peer. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
@@ -70,6 +72,7 @@ pub(crate) struct Peers {
     dead: BTreeSet<NodeId>,
     unwatched: BTreeSet<NodeId>,
     digest: Digest,
+    deaths: Deaths,
     /// Number of peers at each address.
     hosts: BTreeMap<IpAddr, usize>,
 }
@@ -94,6 +97,11 @@ impl Peer {
     /// Whether this start is known to be dead, or a later one.
     pub(crate) fn has_died(&self, incarnation: Option<u64>) -> bool {
         self.is_dead() && incarnation <= self.incarnation
+    }
+
+    /// Whether the peer was found dead after a ping with this number.
+    pub(crate) fn has_died_after(&self, deaths: Deaths) -> bool {
+        self.is_dead() && deaths < self.death
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {
@@ -193,6 +201,10 @@ impl Peers {
             .collect()
     }
 
+    pub(crate) fn deaths(&self) -> Deaths {
+        self.deaths
+    }
+
     pub(crate) fn digest(&self) -> Digest {
         self.digest
     }
@@ -284,6 +296,7 @@ impl Peers {
             is_guarded: false,
             revision: Revision::default(),
             epoch: Epoch(random.u8(..)),
+            death: Deaths::NONE,
             answered_at: None,
             witness: None,
             incarnation: None,
@@ -326,7 +339,8 @@ impl Peers {
         self.digest.replace(id.0, peer.version, version);
         if liveness.is_dead() {
             peer.epoch.0 = peer.epoch.0.wrapping_add(1);
-            peer.witness = None;
+            self.deaths.0 = self.deaths.0.saturating_add(1);
+            (peer.death, peer.witness) = (self.deaths, None);
         }
         (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
         peer.set_connected(peer.connection != ConnectionAge::None);

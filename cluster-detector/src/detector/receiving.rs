@@ -7,7 +7,7 @@ use cluster_datagram::Endpoint;
 
 use super::Detector;
 use crate::{
-    message::{Alert, Body, Description, Message, NodeId, Requester},
+    message::{Alert, Body, Deaths, Description, Message, NodeId, Requester},
     peers::Peer,
     probe::Probe,
 };
@@ -67,24 +67,23 @@ impl Detector {
     fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
         match body {
             Body::Ring | Body::Guard(_) => {}
-            Body::Ping { description, relay_to } => {
-                self.answer(from, relay_to, now);
+            Body::Ping { description, relay_to, deaths } => {
+                self.answer(from, relay_to, deaths, now);
                 if NodeId::of(description.node.name()) == sender {
                     self.update_description(description);
                 }
             }
-            Body::Watch { lease_seconds } => {
+            Body::Watch { lease_seconds, deaths } => {
                 self.watchers.subscribe(from, lease_seconds, now);
-                self.answer(from, None, now);
+                self.answer(from, None, deaths, now);
             }
-            Body::Ack { description, relay_to } => {
+            Body::Ack { description, relay_to, deaths } => {
                 if let Some(Requester { address: observer, epoch }) = relay_to {
                     let body = Body::IndirectAck { description: description.clone(), address: from, epoch };
                     self.send(vec![observer], body);
-                    // The answer may be a repetition, so a dead peer must answer a ping of the witness itself.
-                    if self.peers.dead().contains(&sender) {
-                        return;
-                    }
+                }
+                if self.peers.get(sender).is_some_and(|peer| peer.has_died_after(deaths)) {
+                    return;
                 }
                 // If an earlier incarnation answers a probe at the address of the later one, the later one has
                 // ended. A clock was set back then, or the incarnations of the node have no order.
@@ -133,9 +132,9 @@ impl Detector {
         }
     }
 
-    fn answer(&mut self, to: Endpoint, relay_to: Option<Requester>, now: Instant) {
+    fn answer(&mut self, to: Endpoint, relay_to: Option<Requester>, deaths: Deaths, now: Instant) {
         self.backlog.add_answer((to, relay_to), now);
-        self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to });
+        self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to, deaths });
     }
 
     fn handle_alert(&mut self, Alert { target, conclusion }: Alert, now: Instant) {

@@ -4,7 +4,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{ALERTS_MAX, Body, Message, NodeId, Requester},
+    message::{ALERTS_MAX, Body, Deaths, Message, NodeId, Requester},
     output::Output,
     route::Search,
 };
@@ -27,7 +27,7 @@ impl Detector {
     pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Requester>) {
         let body = match (&self.sweep, relay_to) {
             (Some(_), None) => self.watch_request(),
-            _ => Body::Ping { description: self.local.clone(), relay_to },
+            _ => Body::Ping { description: self.local.clone(), relay_to, deaths: self.peers.deaths() },
         };
         self.send(to, body);
     }
@@ -53,7 +53,11 @@ impl Detector {
 
     fn send_description_copy(&mut self) {
         if self.broadcasts.take_description() {
-            self.send_to_all(Body::Ack { description: self.local.clone(), relay_to: None });
+            self.send_to_all(Body::Ack {
+                description: self.local.clone(),
+                relay_to: None,
+                deaths: Deaths::ALL,
+            });
         }
     }
 

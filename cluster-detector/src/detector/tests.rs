@@ -32,7 +32,12 @@ fn cluster(size: u32) -> (Detector, Instant) {
     let mut detector = Detector::new(options, describe(0), now);
     for number in 1..size {
         detector.set_member(describe(number).node.name(), Location::at(address(number).ip()), true, now);
-        receive(&mut detector, number, Body::Ack { description: describe(number), relay_to: None }, now);
+        receive(
+            &mut detector,
+            number,
+            Body::Ack { description: describe(number), relay_to: None, deaths: Deaths::NONE },
+            now,
+        );
     }
     detector.outputs.clear();
     (detector, now)
@@ -73,7 +78,12 @@ fn an_endless_flood_does_not_hide_a_death() {
 /// Returns the times of the answers to one ping of a node that is no member. A backlog of a minute follows the ping.
 fn answers_in_backlog(reads_messages: bool) -> Vec<Duration> {
     let (mut detector, began) = cluster(2);
-    receive(&mut detector, 2, Body::Ping { description: describe(2), relay_to: None }, began);
+    receive(
+        &mut detector,
+        2,
+        Body::Ping { description: describe(2), relay_to: None, deaths: Deaths::NONE },
+        began,
+    );
     let mut times = Vec::new();
     for time in (0..600).map(|batch| batch * Duration::from_millis(100)) {
         if reads_messages {
@@ -108,7 +118,12 @@ fn a_repeated_answer_does_not_revive_a_node_at_an_observer_or_at_a_witness() {
         let (mut other, began) = cluster(2);
         other.peers.set_liveness(id(1), Liveness::Unreachable, 0);
         let mut slow = Detector::new(other.options, describe(1), began);
-        receive(&mut slow, 0, Body::Ping { description: describe(0), relay_to }, began);
+        receive(
+            &mut slow,
+            0,
+            Body::Ping { description: describe(0), relay_to, deaths: other.peers.deaths() },
+            began,
+        );
         slow.outputs.clear();
         let later = began + GRACE_PERIOD / 2;
         for now in [began, later] {

@@ -27,7 +27,10 @@ impl Detector {
     pub(super) fn watch_request(&self) -> Body {
         let intervals = LEASE_TURNS * (1 + self.peers.alive().len() / ALIVE_PINGS_MAX);
         let lease = RING_INTERVAL.saturating_mul(u32::try_from(intervals).unwrap_or(u32::MAX));
-        Body::Watch { lease_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX) }
+        Body::Watch {
+            lease_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX),
+            deaths: self.peers.deaths(),
+        }
     }
 
     /// Pings the next members.

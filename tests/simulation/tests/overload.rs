@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cluster_core::Liveness;
 use simulation::{Detectors, Machine};
 
 const NODES: usize = 300;
@@ -58,4 +59,20 @@ fn sim_a_slow_daemon_is_not_reported_after_a_partition() {
         cluster.run_for(Duration::from_secs(30));
         cluster.blocked.clear();
     });
+}
+
+#[test]
+fn late_answers_of_a_daemon_that_no_longer_receives_do_not_revive_it() {
+    for seed in 0..5 {
+        let mut cluster = Detectors::new(seed, 10);
+        cluster.set(SLOW, Machine::Frozen);
+        cluster.run_for(Duration::from_secs(2));
+        cluster.blocked.extend((0..10).map(|node| (node, SLOW)));
+        cluster.run_until(Duration::from_secs(5), Detectors::agrees);
+        cluster.set(SLOW, Machine::Running);
+        cluster.run_for(Duration::from_secs(5));
+
+        cluster.findings.retain(|it| (it.subject, it.liveness) == (SLOW, Liveness::Alive));
+        assert_eq!(cluster.findings, []);
+    }
 }
