@@ -41,7 +41,7 @@ pub struct Config {
     /// Default 0.0.0.0.
     pub if_addr: Ipv4Addr,
     /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on
-    /// machines with several networks or without a default route. 127.0.0.1 limits gossip to this machine.
+    /// machines with several networks or without a default route. With 127.0.0.1, other machines can still send unicast.
     /// Default: the interface of the routing table.
     pub multicast_if: Option<Ipv4Addr>,
     /// Multicast group that heartbeats are sent to and received from, or a list of groups. With
