@@ -29,7 +29,7 @@ BANNED = {
     r"vouch\w*": "report",
     r"rungs?|ladder|verdicts?": "check, result",
     r"unclaimed": "unmanaged",
-    r"signs? of life": "heartbeat, renewal, ring message, keep-alive",
+    r"signs? of life": "heartbeat, renewal, ack, keep-alive",
     r"goodbyes?|farewells?": "leave message, cleanup",
     r"lets? go": "remove",
     r"strangers?|(plugins|strategies) of others": "third-party plugins",

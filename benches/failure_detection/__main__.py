@@ -13,6 +13,9 @@ steps:
   accuracy  link, loss, busy  false reports with one broken link, 30 % packet loss, or busy cores
             pause             false reports if a process is frozen for 3 s
             blip, outage      reports if a node has no network for 0.5 s, or for 3 s
+  changes   roll              packets and CPU time of ten restarts; in this group, the set-ups take turns
+            zone              time and packets if a third of the machines is cut off
+            cold              time until nodes that start together are one cluster
   join                        time of a join with seeds after 200 replacements, in new clusters
   cases                       faults of real networks, each in a small cluster of its own
   beam                        power loss among five Elixir nodes, with and without `disconnect_after`
@@ -93,7 +96,7 @@ def parse_arguments():
     parser.add_argument("--cases", help="cases (default: all)", nargs="+", choices=CASES, metavar="CASE")
     parser.add_argument("--test", action="store_true", help="run the cases as tests")
     option("--nodes", [50, 100], "sizes of the clusters", nargs="+", type=int)
-    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=setup_names)
+    option("--setups", ["gossip", "list", "seed", "serf"], "set-ups", nargs="+", choices=setup_names)
     option("--program", target / "release/cluster-host", "the daemon", type=path)
     option("--plugins", ROOT / "plugins", "directory with the plugins for gossip and epmd", type=path)
     option("--bundle", target / "release/cluster-host-bundle", "the program of the package for Elixir", type=path)
@@ -118,9 +121,11 @@ def parse_arguments():
 def measure(options):
     """Returns whether all steps ran."""
     names = {name for choice in options.steps for name in steps.GROUPS.get(choice, [choice])}
-    chosen = [step for name, step in steps.STEPS.items() if name in names]
+    chosen = [step for step in steps.ORDER if step.__name__ in names]
     prepare(options, names)
     outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
+    if changes := [step for step in steps.CHANGES_OF_CLUSTERS if step.__name__ in names]:
+        outcomes += [run_together(options, [setup], size, changes) for size in options.nodes for setup in options.setups]
     if "join" in names:
         setups = [name for name in options.setups if name in JOIN_SETUPS]
         outcomes += [run_together(options, setups, size, [steps.join]) for size in options.nodes]
@@ -212,7 +217,7 @@ def run_setup(options, name, size, chosen, barrier):
     end_with_parent()
     is_join = chosen == [steps.join]
     setup = SETUPS["seed" if is_join and name == "gossip" else name]
-    log_path = options.results.with_name(f"{options.run}-{name}-{size}{'-join' if is_join else ''}.log")
+    log_path = options.results.with_name(f"{options.run}-{name}-{size}-{chosen[0].__name__}.log")
     try:
         with tempfile.TemporaryDirectory() as directory, log_path.open("wb") as log:
             cluster = Cluster(setup(options, size, Path(directory)), log, barrier)

@@ -43,6 +43,11 @@ def spawn(command, **options):
     )
 
 
+def cpu_seconds(process):
+    """Reads the clock of a process, as clock_getcpuclockid(3) computes it on Linux. It ends with `wait` or `poll`."""
+    return time.clock_gettime(~process.pid << 3 | 2) if process.returncode is None else 0
+
+
 def finish_command(process):
     """Returns the output of a command that has succeeded."""
     output, _ = process.communicate(timeout=COMMAND_SECONDS_MAX)
@@ -65,6 +70,7 @@ class Cluster:
         self.selector = selectors.DefaultSelector()
         self.processes = {}
         self.homes = {}
+        self.ended_cpu_seconds = 0
         # Nodes whose end is expected.
         self.stopping = set()
         self.partial_lines = {}
@@ -119,6 +125,7 @@ class Cluster:
             members.discard(node)
 
     def remove(self, node):
+        self.ended_cpu_seconds += cpu_seconds(self.processes[node][-1])
         self.send_signal(node, signal.SIGKILL)
         self.stopping.discard(node)
         processes = self.processes.pop(node)
@@ -216,9 +223,8 @@ class Cluster:
         return [node for node in self.nodes if subject in self.up[node]]
 
     def cpu_seconds(self):
-        """Returns the CPU time of all nodes, including their threads that have ended."""
-        # The clock of a process, as clock_getcpuclockid(3) computes it on Linux.
-        return sum(time.clock_gettime(~processes[-1].pid << 3 | 2) for processes in self.processes.values())
+        """Returns the CPU time of all nodes, including those that have ended."""
+        return self.ended_cpu_seconds + sum(cpu_seconds(processes[-1]) for processes in self.processes.values())
 
     def resident_kib(self):
         """Returns the sum of the resident memory of all nodes."""

@@ -299,7 +299,7 @@ def form(mesh):
 
 
 def run_fault(mesh, name):
-    # The wait moves the fault through the interval of the ring messages.
+    # The wait moves the fault through the interval of the pings.
     sleep(0.5, 1)
     mesh.losses.clear()
     mesh.lines.clear()

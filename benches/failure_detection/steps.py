@@ -37,6 +37,10 @@ JOINS = 9
 JOIN_SECONDS_MAX = 40
 # Linux sends three ARP requests, one in each second.
 ARP_FAILURE_SECONDS = 3
+RESTARTS = 10
+RESTART_INTERVAL_SECONDS = 2
+# Time after the last report of a lost zone in which the packets still count.
+ZONE_SECONDS = 15
 
 
 def form(cluster):
@@ -218,6 +222,55 @@ def split(cluster, options):
     )
 
 
+def roll(cluster, _options):
+    """Restarts nodes in turn. Serf needs seconds to leave, so its restarts take longer."""
+    # The first heartbeats of all nodes, and the retransmissions of Serf, are no cost of the restarts.
+    cluster.wait(4 * SETTLE_SECONDS)
+    chosen = victims(cluster, min(RESTARTS, len(cluster.nodes) - SEEDS))
+    began, costs = now(), count_costs(cluster)
+    for count, node in enumerate(chosen, 1):
+        cluster.stop([node], signal.SIGINT)
+        cluster.start(node)
+        cluster.wait(max(1, began + count * RESTART_INTERVAL_SECONDS - now()))
+    seconds = time_until(cluster, began, RECOVERY_SECONDS_MAX, lambda: cluster.missing() == 0)
+    false_downs = sum(down.subject not in chosen for down in cluster.downs)
+    yield dict(restarts=len(chosen), seconds=seconds, limit=RECOVERY_SECONDS_MAX, false_downs=false_downs, **costs())
+
+
+def zone(cluster, _options):
+    lost = set(victims(cluster, len(cluster.nodes) // 3))
+    others = set(cluster.nodes) - lost
+    began, costs = now(), count_costs(cluster)
+    with cluster.network.partitioned(lost, others):
+        seconds = time_until(
+            cluster, began, RECOVERY_SECONDS_MAX, lambda: all(cluster.up[node].isdisjoint(lost) for node in others)
+        )
+        cluster.wait(ZONE_SECONDS)
+        false_downs = sum((down.observer in lost) == (down.subject in lost) for down in cluster.downs)
+        yield dict(seconds=seconds, limit=RECOVERY_SECONDS_MAX, false_downs=false_downs, **costs())
+
+
+def cold(cluster, _options):
+    cluster.close()
+    cluster.wait(1)
+    began, costs = now(), count_costs(cluster)
+    for node in cluster.nodes:
+        cluster.start(node)
+    seconds = time_until(cluster, began, RECOVERY_SECONDS_MAX, lambda: cluster.missing() == 0)
+    spent = costs()
+    cluster.wait(SETTLE_SECONDS)
+    yield dict(seconds=seconds, limit=RECOVERY_SECONDS_MAX, false_downs=len(cluster.downs), **spent)
+
+
+def count_costs(cluster):
+    """Returns a function for the sent packets and the CPU time of each node from now on, including those at rest."""
+    sent, cpu, size = cluster.network.packets()[0], cluster.cpu_seconds(), len(cluster.nodes)
+    return lambda: dict(
+        sent=round((cluster.network.packets()[0] - sent) / size),
+        cpu_ms=round((cluster.cpu_seconds() - cpu) * 1000 / size),
+    )
+
+
 def join(cluster, _options):
     return joins_after(cluster, REPLACEMENTS, JOINS)
 
@@ -289,9 +342,12 @@ def time_until(cluster, began, limit, is_done):
 
 # In the order of a run. The steps after which Serf recovers slowly are last.
 ORDER = (rest, tags, drain, kill, hole, deaf, stop, link, pause, blip, outage, busy, loss, split)
-STEPS = {step.__name__: step for step in ORDER}
+# These steps can use all cores, so the set-ups take turns.
+CHANGES_OF_CLUSTERS = (roll, zone, cold)
+STEPS = {step.__name__: step for step in (*ORDER, *CHANGES_OF_CLUSTERS)}
 GROUPS = {
     "timing": ["rest", "tags", "drain", "kill", "hole", "deaf", "stop", "split"],
     "accuracy": ["link", "pause", "blip", "outage", "busy", "loss"],
+    "changes": ["roll", "zone", "cold"],
 }
 NODES_MIN = SEEDS + CHANGES

@@ -9,6 +9,7 @@ use crate::{
     observation::Liveness,
     reason::Reason,
     status::MissingNode,
+    suspicion::Suspicion,
 };
 
 /// Everything that the membership knows about a node. Returned by
@@ -31,6 +32,12 @@ pub struct Explanation {
     pub failure_detector_address: Option<SocketAddr>,
     /// Whether the daemon answers the failure detector only by TCP, because UDP does not pass.
     pub answers_only_by_tcp: bool,
+    /// Version of the member's daemon and of its protocol, such as `0.1.0 with protocol 3`; null without a handshake.
+    pub daemon_version: Option<String>,
+    /// Whether that daemon and the local one have no protocol version in common.
+    pub is_version_unsupported: bool,
+    /// Evidence for the death of the member; null unless the failure detector has probed it without an answer.
+    pub suspicion: Option<Suspicion>,
     /// What `disconnect_after` does with the connection of a member that does not answer, as a sentence; null
     /// without that option.
     pub disconnect: Option<String>,

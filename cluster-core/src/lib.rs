@@ -48,6 +48,8 @@ mod reason;
 mod snapshot;
 #[cfg(feature = "membership")]
 mod status;
+#[cfg(feature = "membership")]
+mod suspicion;
 mod time;
 mod view;
 
@@ -77,4 +79,5 @@ pub use self::{
     observation::{Liveness, Observation},
     snapshot::Snapshot,
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
+    suspicion::{PortState, Suspicion, Witness},
 };

@@ -27,6 +27,7 @@ const NAME: &str = ".name";
 const NOT_READY: &str = ".not_ready";
 const SOURCE: &str = ".source";
 const TTL: &str = ".ttl";
+const UNAUTHENTICATED: &str = ".unauthenticated";
 
 /// Description of a node: its name, addresses, attributes and incarnation, and whether it is ready or
 /// leaving.
@@ -190,6 +191,13 @@ impl Node {
         self.with_entry(SOURCE, &address.to_string())
     }
 
+    /// Marks a heartbeat or a removal that any machine could have sent. It has no effect on a member that answers the
+    /// failure detector.
+    #[must_use]
+    pub fn with_unauthenticated(self) -> Self {
+        self.with_entry(UNAUTHENTICATED, "")
+    }
+
     /// Marks a node that has left. If this is its entry in a registry, the SDK removes the member.
     #[must_use]
     pub fn with_left(self) -> Self {
@@ -304,10 +312,21 @@ impl Node {
 
     /// Removes the result of [`Node::with_ttl`], which describes a report, and so is no change of the node.
     pub(crate) fn take_ttl(&mut self) -> Option<Duration> {
-        let ttl = self.entries().filter(|(key, _)| *key == TTL).last()?.1.parse().ok();
-        let others = self.entries().filter(|(key, _)| *key != TTL).map(|(key, value)| (key.into(), value));
+        self.take_entry(TTL)?.parse().ok().map(Duration::from_millis)
+    }
+
+    /// Removes the mark of [`Node::with_unauthenticated`], and returns whether it was set.
+    #[cfg(feature = "membership")]
+    pub(crate) fn take_unauthenticated(&mut self) -> bool {
+        self.take_entry(UNAUTHENTICATED).is_some()
+    }
+
+    #[cfg(feature = "membership")]
+    fn take_entry(&mut self, taken: &str) -> Option<String> {
+        let value = self.entries().filter(|(key, _)| *key == taken).last()?.1.to_owned();
+        let others = self.entries().filter(|(key, _)| *key != taken).map(|(key, value)| (key.into(), value));
         *self = Self::new(self.name.clone()).with_entries(others);
-        ttl.map(Duration::from_millis)
+        Some(value)
     }
 
     /// Whether the source reports that the node is leaving.

@@ -2,23 +2,29 @@
 
 use std::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use minicbor::{Decode, Encode};
 
 /// Protocol that carries a datagram.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(index_only)]
 pub enum Transport {
     /// The usual protocol.
+    #[n(0)]
     Udp,
     /// The fallback if UDP does not pass. Each datagram follows its length, a big-endian `u16`.
+    #[n(1)]
     Tcp,
 }
 
 /// Source or destination of a datagram.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(map)]
 pub struct Endpoint {
     /// IP address and port. For an accepted TCP connection, the port only identifies the connection.
+    #[n(0)]
     pub address: SocketAddr,
     /// Protocol of that port.
+    #[n(1)]
     pub transport: Transport,
 }
 

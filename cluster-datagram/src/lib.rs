@@ -11,6 +11,7 @@ mod endpoint;
 mod neighbours;
 mod session;
 mod spare;
+mod version;
 mod window;
 
 pub use self::{
@@ -18,6 +19,7 @@ pub use self::{
     neighbours::{Freshness, Header, Neighbours, ReplyTo},
     session::{Rejection, Sessions},
     spare::SpareSocket,
+    version::Version,
 };
 
 /// Maximum size of a datagram. It fits in one packet on each path that can carry IPv6, as in

@@ -27,6 +27,10 @@ use crate::window::Window;
 /// Times between the copies of a challenge.
 const RETRY_AFTER: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(200), Duration::from_millis(400)];
+/// Number of answers that an overloaded daemon sends in the first of these times.
+const ANSWERS_PER_RETRY: usize = 6;
+/// Largest factor for these times. All copies fit in the lifetime of the challenge.
+const RETRY_FACTOR_MAX: u32 = 12;
 /// Time in which a challenge can be answered.
 const CHALLENGE_LIFETIME: Duration = Duration::from_secs(10);
 /// Time after a challenge or a fresh datagram in which an old counter causes no challenge.
@@ -45,13 +49,13 @@ pub struct Header {
     private_port: u16,
 }
 
-/// Destination of a challenge or an answer. Send the datagram to both ports.
+/// Destination of a challenge or an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplyTo {
     /// Source of the neighbour's datagram. Firewalls and NAT pass a reply, but processes can share this port.
     pub source: SocketAddrV4,
-    /// Port at the same IP address that only the neighbour uses.
-    pub private_port: u16,
+    /// Port at the same IP address that only the neighbour uses. If the first attempt has failed, it receives a copy.
+    pub private_port: Option<u16>,
 }
 
 /// Whether a datagram may have an effect.
@@ -91,7 +95,7 @@ struct Neighbour {
     /// Counters since the answer, and the time until which they are valid.
     proof: Option<(Window, Instant)>,
     challenge: Option<Challenge>,
-    /// Counter of the last answered datagram, because each challenge arrives at two ports.
+    /// Counter of the last answered datagram, because a challenge can arrive at two ports.
     answered: u64,
     quiet_until: Instant,
 }
@@ -107,6 +111,12 @@ struct Challenge {
 impl Header {
     /// Size of an encoded header.
     pub const BYTES: usize = 42;
+
+    /// Whether the datagram answers a challenge, so that its sender has received a datagram of its recipient.
+    #[must_use]
+    pub fn is_answer(&self) -> bool {
+        self.answer != 0
+    }
 
     /// Appends the fields in their order, as big-endian integers.
     pub fn encode(&self, buffer: &mut Vec<u8>) {
@@ -177,7 +187,8 @@ impl Neighbours {
         if self.neighbours.len() >= NEIGHBOURS_MAX && !self.neighbours.contains_key(&index) {
             return Freshness::Unproven;
         }
-        let address = ReplyTo { source: from, private_port };
+        let factor = self.retry_factor();
+        let address = ReplyTo { source: from, private_port: Some(private_port) };
         let neighbour = self.neighbours.entry(index).or_insert_with(|| Neighbour::new(address, now));
         let is_newest = counter > neighbour.address_counter;
         if is_newest {
@@ -189,25 +200,30 @@ impl Neighbours {
             && (is_newest || neighbour.quiet_until <= now)
             && neighbour.begin_challenge(self.random.u64(1..), now);
         if is_challenged {
-            self.retries.insert((now + RETRY_AFTER[0], index));
+            self.retries.insert((now + RETRY_AFTER[0] * factor, index));
         }
+        // Daemons share a port only if they share a machine, so the first reply usually needs no copy.
+        let needs_copy = neighbour.answered != 0 || from.port() == private_port || from.ip().is_loopback();
+        let reply_to = |to: ReplyTo| if needs_copy { to } else { ReplyTo { private_port: None, ..to } };
         if header.challenge != 0 && std::mem::replace(&mut neighbour.answered, counter) != counter {
-            self.replies.push_back((index, address, header.challenge));
+            self.replies.push_back((index, reply_to(address), header.challenge));
         } else if is_challenged {
-            self.replies.push_back((index, neighbour.address, 0));
+            self.replies.push_back((index, reply_to(neighbour.address), 0));
         }
         freshness
     }
 
     /// Returns the next challenge or answer. Send it with the current description of the local node.
     pub fn poll_transmit(&mut self, now: Instant) -> Option<(ReplyTo, Header)> {
+        let factor = self.retry_factor();
         while let Some(&(_, index)) = self.retries.first().filter(|(due, _)| *due <= now) {
             self.retries.pop_first();
             if let Some(Neighbour { challenge: Some(challenge), address, .. }) =
                 self.neighbours.get_mut(&index)
             {
                 challenge.copies += 1;
-                self.retries.extend(RETRY_AFTER.get(challenge.copies - 1).map(|wait| (now + *wait, index)));
+                self.retries
+                    .extend(RETRY_AFTER.get(challenge.copies - 1).map(|wait| (now + *wait * factor, index)));
                 self.replies.push_back((index, *address, 0));
             }
         }
@@ -221,6 +237,13 @@ impl Neighbours {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.retries.first().map(|(due, _)| *due)
+    }
+
+    /// Returns the factor for [`RETRY_AFTER`]. A new daemon has to answer all neighbours, and early copies would delay it.
+    fn retry_factor(&self) -> u32 {
+        u32::try_from(self.neighbours.len() / ANSWERS_PER_RETRY)
+            .unwrap_or(u32::MAX)
+            .clamp(1, RETRY_FACTOR_MAX)
     }
 
     fn remove_expired(&mut self, now: Instant) {

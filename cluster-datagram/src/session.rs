@@ -6,10 +6,10 @@
 //! `INVALID_SPI` in [RFC 7296], it is not authenticated, so it only starts a new handshake.
 //!
 //! ```text
-//! "CHFD" 02 | 01 | handshake id | Noise message 1 with the port
-//! "CHFD" 02 | 02 | handshake id | Noise message 2 with the port and the session id
-//! "CHFD" 02 | 03 | session id   | counter | encrypted message
-//! "CHFD" 02 | 04 | session id
+//! "CHFD" 03 | 01 | handshake id | Noise message 1 with the port and the version
+//! "CHFD" 03 | 02 | handshake id | Noise message 2 with the port, the version and the session id
+//! "CHFD" 03 | 03 | session id   | counter | encrypted message
+//! "CHFD" 03 | 04 | session id
 //! ```
 //!
 //! Answers go to the source of a datagram, so that they pass NAT. If the highest bit of the kind is set, the source
@@ -22,24 +22,24 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
+use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 
-use crate::{DATAGRAM_BYTES_MAX, Endpoint, window::Window};
+use crate::{DATAGRAM_BYTES_MAX, Endpoint, Transport, Version, window::Window};
 
-const MAGIC: &[u8] = b"CHFD\x02";
+/// The last byte is the protocol version that has introduced this handshake. Later versions keep it.
+const MAGIC: &[u8] = b"CHFD\x03";
 const INITIATION: u8 = 1;
 const RESPONSE: u8 = 2;
 const MESSAGE: u8 = 3;
 const RESET: u8 = 4;
 const FROM_SPARE: u8 = 0x80;
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
-/// Size of the longer message of a handshake, rounded up.
-const HANDSHAKE_BYTES: usize = 64;
 const TAG_BYTES: usize = 16;
 
 /// Shortest time between two copies of an initiation. It is shorter than any round of a probe.
@@ -52,6 +52,8 @@ const HANDSHAKES_MAX: usize = 2_048;
 const WAITING_MAX: usize = 4;
 /// Maximum number of sessions, and of addresses with sessions.
 const SESSIONS_MAX: usize = 100_000;
+/// Maximum number of addresses whose unsupported versions are recorded.
+const UNSUPPORTED_MAX: usize = 256;
 
 type Key = [u8; 32];
 
@@ -66,12 +68,17 @@ pub enum Rejection {
     LateResponse,
     /// The session is not known, usually because the local daemon has restarted. The sender receives a reset.
     UnknownSession,
+    /// The two daemons have no protocol version in common: see [`Sessions::unsupported`].
+    UnsupportedVersion,
 }
 
 /// Sessions of one daemon with all others. After each input, take all datagrams with
 /// [`Sessions::poll_transmit`]. Only the keys of a handshake come from the random generator of the system.
 pub struct Sessions {
     cluster: String,
+    version: Version,
+    /// Daemons without a common protocol version, each with the time of its last datagram.
+    unsupported: BTreeMap<SocketAddr, (Version, Instant)>,
     keys: Vec<Key>,
     port: u16,
     /// Next id of a handshake or a session. Ids grow, so the first entry of a map is its oldest.
@@ -86,6 +93,20 @@ pub struct Sessions {
     established: BTreeMap<u64, Session>,
     routes: BTreeMap<Endpoint, Route>,
     transmits: VecDeque<(Endpoint, Vec<u8>)>,
+}
+
+/// Payload of both messages of a handshake, in CBOR.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Hello {
+    /// Port at which the sender receives.
+    #[n(0)]
+    port: u16,
+    #[n(1)]
+    version: Version,
+    /// Id of the session. Only a response has one, and only if the versions fit.
+    #[n(2)]
+    session: Option<u64>,
 }
 
 struct Handshake {
@@ -109,6 +130,7 @@ struct Session {
     transport: StatelessTransportState,
     /// Port at which the other daemon receives.
     port: u16,
+    version: Version,
     /// Destination of the handshake, if the local daemon began it, and the source of the response. Datagrams from
     /// that source count for the destination.
     dialled: Option<(Endpoint, IpAddr)>,
@@ -144,6 +166,8 @@ impl Sessions {
     pub fn new(cluster: &str, port: u16, seed: u64) -> Self {
         Self {
             cluster: cluster.to_owned(),
+            version: Version::current(),
+            unsupported: BTreeMap::new(),
             keys: Vec::new(),
             port,
             next_id: fastrand::Rng::with_seed(seed).u64(..u64::MAX / 2),
@@ -155,6 +179,25 @@ impl Sessions {
             routes: BTreeMap::new(),
             transmits: VecDeque::new(),
         }
+    }
+
+    /// Replaces the version in the handshakes, which is [`Version::current`] by default.
+    #[must_use]
+    pub fn with_version(self, version: Version) -> Self {
+        Self { version, ..self }
+    }
+
+    /// Returns the version of the daemon at an address, if there is a session.
+    #[must_use]
+    pub fn version(&self, address: SocketAddr) -> Option<&Version> {
+        let routes = [Endpoint::udp(address), Endpoint::tcp(address)].map(|to| self.routes.get(&to));
+        routes.into_iter().find_map(|route| Some(&self.established.get(&route?.current)?.version))
+    }
+
+    /// Returns the daemons of the last minute that have no protocol version in common with the local one. An entry
+    /// without [`Version::program`] is not authenticated.
+    pub fn unsupported(&self) -> impl Iterator<Item = (SocketAddr, &Version)> {
+        self.unsupported.iter().map(|(address, (version, _))| (*address, version))
     }
 
     /// Replaces the secrets. The first one begins handshakes, and all of them are accepted. The sessions of a
@@ -204,10 +247,21 @@ impl Sessions {
     ) -> Result<Option<(Endpoint, Vec<u8>)>, Rejection> {
         let mut from = from;
         from.address.set_ip(from.address.ip().to_canonical());
+        if let [b'C', b'H', b'F', b'D', protocol, INITIATION | MESSAGE, ..] = *datagram
+            && !datagram.starts_with(MAGIC)
+        {
+            let version =
+                Version { protocol_min: protocol.into(), protocol_max: protocol.into(), program: None };
+            // The source of a TCP connection is not the address of a daemon.
+            if from.transport == Transport::Udp {
+                self.add_unsupported(from.address, version, now);
+            }
+            return Err(Rejection::UnsupportedVersion);
+        }
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
         let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
         match kind & !FROM_SPARE {
-            INITIATION => self.handle_initiation(from, id, body).ok_or(Rejection::Unreadable)?,
+            INITIATION => self.handle_initiation(from, id, body, now)?,
             RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
             RESET => self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true,
@@ -238,6 +292,7 @@ impl Sessions {
         self.established.retain(|id, _| used.contains(id));
         self.responses.retain(|_, response| self.responded.contains_key(&response.session));
         self.initiated.retain(|_, handshake| now < handshake.retry_at + IDLE_AFTER);
+        self.unsupported.retain(|_, (_, at)| now < *at + IDLE_AFTER);
         self.initiated_to.retain(|_, id| self.initiated.contains_key(id));
         for address in addresses {
             let session = self.routes.get(&address).and_then(|route| self.established.get(&route.current));
@@ -261,7 +316,7 @@ impl Sessions {
     fn initiate(&mut self, to: Endpoint, now: Instant) -> Option<u64> {
         let (id, key) = (self.take_id(), *self.keys.first()?);
         let mut state = self.handshake(id, &key, true)?;
-        let initiation = handshake_datagram(INITIATION, id, &mut state, &self.port.to_le_bytes())?;
+        let initiation = handshake_datagram(INITIATION, id, &mut state, &self.hello(None))?;
         if self.initiated.len() >= HANDSHAKES_MAX {
             self.initiated_to.remove(&self.initiated.pop_first()?.1.to);
         }
@@ -271,37 +326,47 @@ impl Sessions {
         Some(id)
     }
 
-    fn handle_initiation(&mut self, from: Source, id: u64, body: &[u8]) -> Option<()> {
+    fn handle_initiation(
+        &mut self,
+        from: Source,
+        id: u64,
+        body: &[u8],
+        now: Instant,
+    ) -> Result<(), Rejection> {
         // A daemon that shares its machine with a member also probes its own port.
         if self.initiated.contains_key(&id) {
-            return Some(());
+            return Ok(());
         }
         if let Some(Response { session, port, datagram, .. }) =
             self.responses.get(&id).filter(|it| it.initiation == body)
             && (self.responded.contains_key(session) || self.established.contains_key(session))
         {
             self.transmits.push_back((from.reply_to(*port), datagram.clone()));
-            return Some(());
+            return Ok(());
         }
-        let (key, mut state, port) = self.keys.iter().find_map(|key| {
+        let opened = self.keys.iter().find_map(|key| {
             let mut state = self.handshake(id, key, false)?;
-            let port = read_handshake(&mut state, body)?;
-            Some((*key, state, u16::from_le_bytes(port)))
-        })?;
-        let session = self.take_id();
-        let payload = [&self.port.to_le_bytes()[..], &session.to_le_bytes()].concat();
-        let response = handshake_datagram(RESPONSE, id, &mut state, &payload)?;
+            let hello = read_handshake(&mut state, body)?;
+            Some((*key, state, hello))
+        });
+        let (key, mut state, hello) = opened.ok_or(Rejection::Unreadable)?;
+        let (port, session) = (hello.port, self.version.supports(&hello.version).then(|| self.take_id()));
+        let response = handshake_datagram(RESPONSE, id, &mut state, &self.hello(session))
+            .ok_or(Rejection::Unreadable)?;
+        self.transmits.push_back((from.reply_to(port), response.clone()));
+        let Some(session) = session else {
+            self.add_unsupported(SocketAddr::new(from.endpoint.address.ip(), port), hello.version, now);
+            return Err(Rejection::UnsupportedVersion);
+        };
         if self.responded.len() >= HANDSHAKES_MAX {
             self.responded.pop_first();
         }
-        self.responded.insert(session, Session::new(key, state, port, None)?);
+        self.responded.insert(session, Session::new(key, state, hello, None).ok_or(Rejection::Unreadable)?);
         if self.responses.len() >= HANDSHAKES_MAX {
             self.responses.pop_first();
         }
-        self.responses
-            .insert(id, Response { initiation: body.to_vec(), session, port, datagram: response.clone() });
-        self.transmits.push_back((from.reply_to(port), response));
-        Some(())
+        self.responses.insert(id, Response { initiation: body.to_vec(), session, port, datagram: response });
+        Ok(())
     }
 
     fn handle_response(
@@ -312,14 +377,15 @@ impl Sessions {
         now: Instant,
     ) -> Result<(), Rejection> {
         let handshake = self.initiated.get_mut(&id).ok_or(Rejection::LateResponse)?;
-        let [low, high, session @ ..]: [u8; 10] =
-            read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
+        let hello = read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
         let Handshake { to, key, state, waiting, .. } =
             self.initiated.remove(&id).ok_or(Rejection::LateResponse)?;
         self.initiated_to.remove(&to);
-        let id = u64::from_le_bytes(session);
-        let mut session = Session::new(key, state, u16::from_le_bytes([low, high]), Some((to, source)))
-            .ok_or(Rejection::Unreadable)?;
+        let (Some(id), true) = (hello.session, self.version.supports(&hello.version)) else {
+            self.add_unsupported(to.address, hello.version, now);
+            return Err(Rejection::UnsupportedVersion);
+        };
+        let mut session = Session::new(key, state, hello, Some((to, source))).ok_or(Rejection::Unreadable)?;
         self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
         self.establish(id, session);
         self.route(to, id, now);
@@ -362,6 +428,16 @@ impl Sessions {
         Ok((from, message))
     }
 
+    fn hello(&self, session: Option<u64>) -> Hello {
+        Hello { port: self.port, version: self.version.clone(), session }
+    }
+
+    fn add_unsupported(&mut self, address: SocketAddr, version: Version, now: Instant) {
+        if self.unsupported.len() < UNSUPPORTED_MAX || self.unsupported.contains_key(&address) {
+            self.unsupported.insert(address, (version, now));
+        }
+    }
+
     fn establish(&mut self, id: u64, session: Session) {
         if self.established.len() < SESSIONS_MAX {
             self.established.insert(id, session);
@@ -370,6 +446,7 @@ impl Sessions {
 
     /// Makes a session the one for sending to an address.
     fn route(&mut self, address: Endpoint, id: u64, now: Instant) {
+        self.unsupported.remove(&address.address);
         let old = self.routes.get(&address);
         if old.is_some() || self.routes.len() < SESSIONS_MAX {
             let previous =
@@ -408,9 +485,23 @@ impl Source {
 }
 
 impl Session {
-    fn new(key: Key, state: HandshakeState, port: u16, dialled: Option<(Endpoint, IpAddr)>) -> Option<Self> {
+    fn new(
+        key: Key,
+        state: HandshakeState,
+        Hello { port, version, .. }: Hello,
+        dialled: Option<(Endpoint, IpAddr)>,
+    ) -> Option<Self> {
         let transport = state.into_stateless_transport_mode().ok()?;
-        Some(Self { key, transport, port, dialled, counter: 0, window: Window::default(), is_reset: false })
+        Some(Self {
+            key,
+            transport,
+            port,
+            version,
+            dialled,
+            counter: 0,
+            window: Window::default(),
+            is_reset: false,
+        })
     }
 
     fn seal(&mut self, id: u64, message: &[u8]) -> Option<Vec<u8>> {
@@ -441,17 +532,17 @@ fn split(datagram: &[u8]) -> Option<(u8, u64, &[u8])> {
     (datagram.len() <= DATAGRAM_BYTES_MAX).then_some((*kind, u64::from_le_bytes(*id), body))
 }
 
-fn handshake_datagram(kind: u8, id: u64, state: &mut HandshakeState, payload: &[u8]) -> Option<Vec<u8>> {
-    let mut message = [0; HANDSHAKE_BYTES];
-    let bytes = state.write_message(payload, &mut message).ok()?;
+fn handshake_datagram(kind: u8, id: u64, state: &mut HandshakeState, hello: &Hello) -> Option<Vec<u8>> {
+    let mut message = [0; DATAGRAM_BYTES_MAX];
+    let bytes = state.write_message(&minicbor::to_vec(hello).ok()?, &mut message).ok()?;
     Some([&header(kind, id), message.get(..bytes)?].concat())
 }
 
 /// Returns the payload of the next message of a handshake. After a failure, the handshake can continue.
-fn read_handshake<const BYTES: usize>(state: &mut HandshakeState, message: &[u8]) -> Option<[u8; BYTES]> {
-    let mut payload = [0; HANDSHAKE_BYTES];
+fn read_handshake(state: &mut HandshakeState, message: &[u8]) -> Option<Hello> {
+    let mut payload = [0; DATAGRAM_BYTES_MAX];
     let bytes = state.read_message(message, &mut payload).ok()?;
-    payload.get(..bytes)?.try_into().ok()
+    minicbor::decode(payload.get(..bytes)?).ok()
 }
 
 #[cfg(test)]

@@ -1,50 +1,49 @@
 //! State machine of the failure detector.
 
 use std::{
-    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Observation};
-use cluster_datagram::Endpoint;
+use cluster_core::{NodeName, Suspicion};
 
-use self::{
-    broadcasts::Broadcasts,
-    watcher::{Sweep, Watchers},
-};
+use self::{broadcasts::Broadcasts, turns::Turns};
 use crate::{
-    backlog::Backlog,
-    budget::Unprobed,
+    budget::Budget,
     digest::Digest,
-    message::{Alert, Body, Conclusion, Deaths, Description, NodeId},
+    message::{Body, Description, NodeId, Target},
     options::Options,
     output::Output,
-    peers::{GRACE_PERIOD, Peer, Peers, WITNESSES, around},
-    probe::{PortState, Probe, ROUNDS},
+    peer::Peer,
+    peers::Peers,
+    ping_number::PingClock,
+    probe::{Probe, Purpose, ROUNDS},
     route::{Location, Search},
+    subscribers::Subscribers,
 };
 
 mod broadcasts;
-mod connections;
+mod machines;
+mod observing;
+mod probing;
 mod receiving;
 mod repair;
 mod sending;
-mod watcher;
-mod watching;
+mod turns;
 
-/// Time between two ring messages. Two packets per second are the traffic of Serf at rest.
-pub(crate) const RING_INTERVAL: Duration = Duration::from_millis(500);
-/// Time without any message after which a node sends no ring messages. So a ring message shows both directions.
-const RECEPTION_AGE_MAX: Duration = Duration::from_secs(1);
-/// Number of predecessors that are probed with a suspect. The search grows by this factor, so that a failure
-/// of many nodes takes few steps.
-const WIDENING: usize = 4;
-/// Maximum number of ports that are tested in a [`RING_INTERVAL`] to verify the conclusions of others. Each test
-/// occupies a socket, and hundreds of machines can fail together.
-const VERIFIED_PORTS_MAX: u32 = 32;
+/// Time between two pings of an observer: SWIM's protocol period. With the acks, a daemon sends four datagrams per
+/// second at rest.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of first acks in one interval that shows that the cluster is forming.
+const FORMING_NEWCOMERS_MIN: usize = 3;
 
-/// Failure detector of one node. After each input, take all outputs with [`Detector::poll_output`].
+/// Failure detector of one daemon. The [crate](crate) describes the protocol.
+///
+/// 1. Follow the membership with [`Detector::set_local`], [`Detector::set_member`] and [`Detector::remove_member`].
+/// 2. Pass on all received messages and results of ports: [`Detector::handle_message`], [`Detector::handle_port`].
+/// 3. At the time of [`Detector::poll_timeout`], call [`Detector::handle_timeout`].
+/// 4. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
 pub struct Detector {
     pub(crate) options: Options,
@@ -52,79 +51,75 @@ pub struct Detector {
     local: Description,
     version: u64,
     pub(crate) peers: Peers,
+    subscribers: Subscribers,
+    /// Peers that are pinged in each interval.
+    observed: BTreeSet<NodeId>,
+    /// Number of intervals since the last ping of the own observer.
+    unobserved_intervals: u32,
+    /// Number of peers whose first ack has arrived in this interval.
+    newcomers: usize,
     probes: BTreeMap<NodeId, Probe>,
-    unprobed: Unprobed,
-    /// Number of tests that count for [`VERIFIED_PORTS_MAX`].
+    pub(crate) clock: PingClock,
+    budget: Budget,
+    /// Indirect pings that the current input has requested.
+    requests: Vec<Target>,
+    /// Sender of the last nack.
+    last_witness: Option<NodeId>,
+    /// Number of ports that were tested in this interval to verify alerts.
     verified_ports: u32,
     /// End of the time in which TCP is used too.
     tcp_until: Option<Instant>,
-    /// Predecessor in the ring, and the time at which its ring message is late.
-    watched: Option<(NodeId, Instant)>,
-    /// Last digest of the predecessor.
-    received_digest: Option<Digest>,
-    /// Last peer of the round robin over all peers, and of those over the dead and the unwatched ones.
-    sweep_position: NodeId,
-    dead_position: NodeId,
-    unwatched_position: NodeId,
-    /// Whether a dead peer has answered. Then a partition may have healed, and all dead peers are pinged.
-    has_revival: bool,
+    /// Observed peer whose digest has differed in this interval.
+    disagreement: Option<(NodeId, Digest)>,
+    turns: Turns,
     broadcasts: Broadcasts,
-    /// Time of the last message of any node.
+    /// Time of the last message of any member.
     pub(crate) received_at: Instant,
     /// Number of rounds since then.
     silent_rounds: u32,
-    watchers: Watchers,
-    /// Present if the local daemon is a watcher.
-    sweep: Option<Sweep>,
-    ring_message_at: Instant,
+    /// Number of intervals so far, and the start of the next one.
+    intervals: u64,
+    interval_at: Instant,
     round_at: Option<Instant>,
-    backlog: Backlog,
     random: fastrand::Rng,
     outputs: VecDeque<Output>,
 }
 
 impl Detector {
-    /// Creates a detector without members.
+    /// Creates a detector without members. A daemon without a node uses [`Description::of_watcher`].
     #[must_use]
     pub fn new(options: Options, mut local: Description, now: Instant) -> Self {
         let mut random = fastrand::Rng::with_seed(options.seed);
-        local.revision.start = random.u32(..);
-        let id = NodeId::of(local.node.name());
+        local.revision.run = random.u32(1..);
+        let id = local.id();
         Self {
             options,
             id,
             version: local.version(),
             local,
             peers: Peers::default(),
+            subscribers: Subscribers::default(),
+            observed: BTreeSet::new(),
+            unobserved_intervals: 0,
+            newcomers: 0,
             probes: BTreeMap::new(),
-            unprobed: Unprobed::default(),
+            clock: PingClock::new(now, random.u64(..)),
+            budget: Budget::default(),
+            requests: Vec::new(),
+            last_witness: None,
             verified_ports: 0,
             tcp_until: None,
-            watched: None,
-            received_digest: None,
-            sweep_position: id,
-            dead_position: id,
-            unwatched_position: id,
-            has_revival: false,
+            disagreement: None,
+            turns: Turns::new(id),
             broadcasts: Broadcasts::default(),
             received_at: now,
             silent_rounds: 0,
-            watchers: Watchers::default(),
-            sweep: None,
-            ring_message_at: now,
+            intervals: 0,
+            interval_at: now,
             round_at: None,
-            backlog: Backlog::default(),
             random,
             outputs: VecDeque::new(),
         }
-    }
-
-    /// Creates the detector of a *watcher*: a daemon without a node, which the members do not observe.
-    #[must_use]
-    pub fn watcher(options: Options, now: Instant) -> Self {
-        let mut detector = Self::new(options, Description::of_watcher(), now);
-        detector.sweep = Some(Sweep::new(NodeId(detector.random.u64(..))));
-        detector
     }
 
     /// Returns the name of the local node.
@@ -137,6 +132,12 @@ impl Detector {
     #[must_use]
     pub fn is_alive(&self, name: &NodeName) -> bool {
         self.peers.get(NodeId::of(name)).is_some_and(Peer::is_alive)
+    }
+
+    /// Returns the evidence for the death of a member, until it answers again.
+    #[must_use]
+    pub fn suspicion(&self, name: &NodeName) -> Option<&Suspicion> {
+        self.peers.get(NodeId::of(name))?.suspicion.as_deref()
     }
 
     /// Returns the addresses of the members that answer.
@@ -172,13 +173,14 @@ impl Detector {
         self.options.timeout = timeout;
     }
 
-    /// Changes the description of the local node, and sends it to all members. The name must be the same.
+    /// Changes the description of the local node, and sends it to all subscribers. The name must be the same.
     pub fn set_local(&mut self, mut local: Description, now: Instant) {
-        local.revision = self.local.revision;
+        (local.revision, local.observer) = (self.local.revision, self.local.observer);
         if local != self.local {
-            local.revision.number = local.revision.number.saturating_add(1);
+            local.revision.advance();
             (self.version, self.local) = (local.version(), local);
-            self.broadcast_description();
+            self.broadcasts.add_description();
+            self.send_description_copy();
             self.finish(now);
         }
     }
@@ -191,13 +193,13 @@ impl Detector {
         if id == self.id {
             return;
         }
-        if self.peers.locate(id, name, location, &mut self.random) && !self.peers.alive().contains(&id) {
+        if self.peers.locate(id, name, location, now) && !self.peers.alive().contains(&id) {
             self.probes.remove(&id);
-            self.unprobed.insert(id);
+            self.budget.enqueue(id);
         }
-        self.peers.set_expected(id, is_expected);
+        self.peers.update(id, |peer| peer.is_expected = is_expected);
         if is_expected {
-            self.unprobed.expect(id);
+            self.budget.expect(id);
         }
         self.finish(now);
     }
@@ -210,76 +212,68 @@ impl Detector {
         }
     }
 
+    /// Probes a member, and reports its next ack even if nothing has changed. It serves
+    /// [`Membership::take_confirmations`](cluster_core::Membership::take_confirmations).
+    pub fn confirm_member(&mut self, name: &NodeName, now: Instant) {
+        let id = NodeId::of(name);
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.confirm_from = Some(now);
+            self.probe_again(id, now);
+        }
+    }
+
     /// Removes a member.
     pub fn remove_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
-        self.peers.remove(id);
-        self.probes.remove(&id);
-        self.unprobed.remove(id);
-        self.finish(now);
-    }
-
-    /// Handles the result of [`Output::Connect`].
-    pub fn handle_port(&mut self, id: NodeId, port: PortState) {
-        if let Some(probe) = self.probes.get_mut(&id) {
-            probe.handle_port(port);
+        let endpoints = self.peers.endpoints([&id], self.transports());
+        if let Some(peer) = self.peers.remove(id).filter(|peer| peer.is_alive() && !peer.has_left) {
+            self.send(endpoints, Body::Unsubscribe);
+            // If the member has just died, it names no other observer.
+            if peer.observer == Some(self.id) {
+                self.send_news(Body::Unobserved(id));
+            }
         }
-        self.handle_port_of_unreachable(id, port);
+        self.probes.remove(&id);
+        self.budget.remove(id);
+        self.finish(now);
     }
 
     /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
     /// first, or use [`Detector::handle_backlog`].
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.backlog.end(now);
-        self.handle_deadlines(true, now);
+        self.tcp_until.take_if(|until| *until <= now);
+        if self.round_at.take_if(|due| *due <= now).is_some() {
+            self.run_round(now);
+        }
+        if self.interval_at <= now {
+            (self.interval_at, self.verified_ports) = (now + PROBE_INTERVAL, 0);
+            self.intervals += 1;
+            self.subscribers.expire(now);
+            self.check_observer();
+            if !self.is_forming() {
+                self.choose_observer();
+            }
+            self.ping_regularly(now);
+            self.follow_machines(now);
+            self.repair(now);
+            self.newcomers = 0;
+        }
+        self.finish(now);
     }
 
     /// Replaces [`Detector::handle_timeout`] after a batch of `datagrams`, if further ones wait.
     ///
-    /// They may be answers, so the round continues. Otherwise, a slow daemon would cause more answers in each round
-    /// than it reads. They may also be pings that stay unread beyond the grace period, so recent answers are repeated.
+    /// They may be acks, so the deadlines wait too. Otherwise, a slow daemon would cause more acks than it reads.
     pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
-        if self.has_reception(now) {
-            for (to, relay_to) in self.backlog.take_repetitions(now) {
-                self.send(
-                    vec![to],
-                    Body::Ack { description: self.local.clone(), relay_to, deaths: Deaths::NONE },
-                );
-            }
+        if self.budget.add_backlog(datagrams) || self.probes.is_empty() {
+            self.handle_timeout(now);
         }
-        let may_end_round = self.backlog.add_batch(datagrams);
-        self.handle_deadlines(may_end_round, now);
-    }
-
-    fn handle_deadlines(&mut self, may_end_round: bool, now: Instant) {
-        self.tcp_until.take_if(|until| *until <= now);
-        if may_end_round && self.round_at.take_if(|due| *due <= now).is_some() {
-            self.run_round();
-        }
-        if let Some((watched, _)) = self.watched.filter(|(_, late_at)| *late_at <= now) {
-            self.watch(watched, now);
-            self.start_probe(watched);
-        }
-        self.probe_late_members(now);
-        if self.ring_message_at <= now {
-            (self.ring_message_at, self.verified_ports) = (now + RING_INTERVAL, 0);
-            if self.sweep.is_some() {
-                self.ping_in_turn(now);
-            } else {
-                self.watchers.expire(now);
-                self.send_ring_message(now);
-                self.repair();
-            }
-            self.ask_about_unwatched();
-        }
-        self.finish(now);
     }
 
     /// Returns when to call [`Detector::handle_timeout`] next.
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
-        let late_at = self.watched.map(|(_, late_at)| late_at).or_else(|| self.sweep.as_ref()?.late_at);
-        self.round_at.into_iter().chain(late_at).fold(self.ring_message_at, Instant::min)
+        self.round_at.map_or(self.interval_at, |at| at.min(self.interval_at))
     }
 
     /// Returns the next output, and removes it.
@@ -287,165 +281,29 @@ impl Detector {
         self.outputs.pop_front()
     }
 
-    fn observe(&mut self, id: NodeId, liveness: Liveness, version: u64, observation: Observation) {
-        if self.peers.set_liveness(id, liveness, version)
-            && let Some(peer) = self.peers.get(id)
-        {
-            self.outputs.push_back(Output::Observed(peer.name.clone(), observation));
-        }
-    }
-
-    // Probes
-
-    /// Probes a peer. The probe of a dead peer starts again, because it would end soon.
-    pub(crate) fn probe_again(&mut self, id: NodeId, now: Instant) {
-        self.probes.retain(|other, _| *other != id || self.peers.alive().contains(&id));
-        self.start_probe(id);
-        self.finish(now);
-    }
-
-    /// Whether the machine of a peer has answered the current probe.
-    pub(crate) fn has_reached_machine(&self, id: NodeId) -> bool {
-        self.probes.get(&id).is_some_and(Probe::has_port)
-    }
-
-    fn start_probe(&mut self, id: NodeId) {
-        if let Entry::Vacant(entry) = self.probes.entry(id) {
-            entry.insert(Probe::new());
-            self.send_pings(id);
-        }
-    }
-
-    /// Ends the current round of all probes, and starts the next one.
-    fn run_round(&mut self) {
-        let grace_rounds = GRACE_PERIOD.as_micros() / self.round_time().as_micros().max(1);
-        let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
-        // A daemon that is cut off concludes about all peers in one round. Otherwise, its list would first shrink.
-        self.silent_rounds = self.silent_rounds.saturating_add(1);
-        let is_cut_off = self.silent_rounds >= grace_rounds;
-        for id in Vec::from_iter(self.probes.keys().copied()) {
-            let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
-            probe.next_round();
-            let rounds_max = if is_cut_off { ROUNDS } else { grace_rounds };
-            let Some((liveness, incarnation)) = probe.result(peer, rounds_max) else {
-                if peer.is_alive() && probe.take_widening() {
-                    self.probe_predecessors(id);
-                }
-                self.send_pings(id);
-                continue;
-            };
-            let is_alerting = peer.is_alive() && probe.is_alerting() && self.sweep.is_none();
-            self.probes.remove(&id);
-            // The death of a later start is a change, even with the same conclusion.
-            if peer.is_dead() && !peer.has_died(incarnation) {
-                self.peers.set_liveness(id, Liveness::Unanswered, 0);
-            }
-            if let Some(peer) = self.peers.get_mut(id) {
-                peer.incarnation = incarnation;
-            }
-            let dead = Observation::Dead { conclusion: liveness, incarnation };
-            self.observe(id, liveness, 0, if liveness.is_dead() { dead } else { Observation::Unanswered });
-            if is_alerting {
-                self.broadcasts
-                    .add_alert(Alert { target: id, conclusion: Conclusion { liveness, incarnation } });
-            }
-        }
-        self.send_broadcasts();
-        if std::mem::take(&mut self.has_revival) {
-            self.ping_once(&Vec::from_iter(self.peers.dead().iter().copied()));
-        }
-    }
-
-    fn probe_predecessors(&mut self, suspect: NodeId) {
-        let others = around(self.peers.alive(), suspect).rev().filter(|id| !self.probes.contains_key(id));
-        for id in Vec::from_iter(others.take(WIDENING)) {
-            self.start_probe(id);
-        }
-    }
-
-    /// Sends the messages of the current round of a probe.
-    fn send_pings(&mut self, id: NodeId) {
-        let is_suspect = |id: &NodeId| self.probes.contains_key(id);
-        let witnesses = self.peers.witnesses(id, is_suspect, &mut self.random);
-        let has_udp_failed = self.uses_tcp();
-        let shares_machine =
-            self.probes.get(&id).is_some_and(Probe::has_port) && self.peers.shares_machine(id, self.name());
-        let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
-        let (round, epoch, is_expected) = (probe.round(), peer.epoch, peer.is_alive() || peer.is_restored);
-        let mut destinations =
-            peer.route.destinations(self.options.port, probe.search(peer.is_alive(), shares_machine));
-        let Some(&address) = destinations.first() else { return };
-        let verifies_port = is_expected && probe.verifies_port() && self.verified_ports < VERIFIED_PORTS_MAX;
-        self.verified_ports += u32::from(verifies_port);
-        if verifies_port || probe.needs_connection(is_expected) {
-            self.outputs.push_back(Output::Connect(id, address));
-        }
-        if !probe.sends_pings() {
-            return;
-        }
-        let needs_witnesses = probe.needs_witnesses(is_expected);
-        probe.has_witnesses |= needs_witnesses && !witnesses.is_empty();
-        let uses_tcp = probe.pings_by_tcp() || (has_udp_failed && (is_expected || probe.has_port()));
-        let by_tcp =
-            destinations.iter().take(if shares_machine && probe.searches_by_tcp() { usize::MAX } else { 1 });
-        let by_tcp: Vec<_> = by_tcp.filter(|_| uses_tcp).copied().map(Endpoint::tcp).collect();
-        if needs_witnesses && witnesses.is_empty() && peer.is_alive() {
-            // In a cluster of two, further direct pings replace the witnesses.
-            destinations.extend([address; WITNESSES]);
-            probe.handle_witness(round);
-        }
-        self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), None);
-        // Without an address, a witness pings only a peer that has answered it. That spares its ARP table.
-        let address = is_expected.then_some(address);
-        for &transport in self.transports().iter().filter(|_| needs_witnesses) {
-            let to = witnesses.iter().map(|&address| Endpoint { address, transport });
-            self.send(to.collect(), Body::PingRequest { target: id, address, transport, round, epoch });
-        }
-    }
-
-    // The ring
-
-    fn watch(&mut self, id: NodeId, now: Instant) {
-        self.watched = Some((id, now + RING_INTERVAL + self.round_time()));
-    }
-
-    fn has_reception(&self, now: Instant) -> bool {
-        now <= self.received_at + RECEPTION_AGE_MAX
-    }
-
-    fn send_ring_message(&mut self, now: Instant) {
-        let successor = around(self.peers.alive(), self.id).next().filter(|_| self.has_reception(now));
-        let address = successor.and_then(|id| self.peers.get(id)?.route.address());
-        self.send(address.into_iter().map(Endpoint::udp).collect(), Body::Ring);
-    }
-
-    /// Follows a change of the ring, starts waiting probes, and schedules the next round.
+    /// Ends each input: replaces a lost observer, starts waiting probes, and schedules the next round.
     fn finish(&mut self, now: Instant) {
-        let predecessor = around(self.peers.alive(), self.id).next_back().filter(|_| self.sweep.is_none());
-        match predecessor {
-            Some(id) if self.watched.is_some_and(|(watched, _)| watched == id) => {}
-            _ => {
-                (self.watched, self.received_digest) = (None, None);
-                predecessor.into_iter().for_each(|id| self.watch(id, now));
-            }
+        if self.local.observer.is_some_and(|id| !self.peers.ring().contains(&id)) {
+            self.choose_observer();
         }
-        while let Some(id) = self.unprobed.take(self.id, self.probes.len()) {
-            self.start_probe(id);
+        if self.probes.is_empty() {
+            self.budget.begin_round();
         }
-        if !self.probes.is_empty() || !self.broadcasts.is_empty() || self.has_revival {
-            let due = now + self.round_time();
-            self.round_at.get_or_insert(due);
+        while let Some((id, priority)) = self.budget.dequeue(self.id, self.probes.len()) {
+            self.start_probe(id, Probe::new(Purpose::Contact(priority), now), now);
         }
+        self.send_requests(now);
+        let is_busy = !self.probes.is_empty() || !self.broadcasts.is_empty();
+        self.round_at = is_busy.then(|| self.round_at.unwrap_or_else(|| now + self.round_time()));
+    }
+
+    /// Whether many daemons start together. Then the lists differ only for a moment, and repairs would add to the load.
+    fn is_forming(&self) -> bool {
+        self.newcomers >= FORMING_NEWCOMERS_MIN
     }
 
     fn round_time(&self) -> Duration {
-        self.options.timeout / ROUNDS
-    }
-
-    fn digest(&self) -> Digest {
-        let mut digest = self.peers.digest();
-        digest.replace(self.id.0, 0, self.version);
-        digest
+        self.budget.round_time(self.options.timeout / ROUNDS)
     }
 }
 

@@ -1,15 +1,17 @@
 //! Digest of the living members and their descriptions.
 
-use serde::{Deserialize, Serialize};
+use minicbor::{Decode, Encode};
 
 /// Two sums over the living members, including the local node: of their versions, and of each version times
 /// its id.
 ///
 /// If two digests differ in one member, the differences identify that member. This is the sketch for 1-sparse
 /// recovery in Cormode and Firmani, "A unifying framework for l0-sampling algorithms", modulo 2^64.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Digest {
+    #[n(0)]
     versions: u64,
+    #[n(1)]
     products: u64,
 }
 

@@ -9,9 +9,12 @@ use std::{
 };
 
 use cluster_core::Node;
-use cluster_datagram::{Endpoint, Sessions};
+use cluster_datagram::{Endpoint, Sessions, Version};
 
-use crate::{ConnectionTest, Description, Detector, Guard, Location, Message, Options, Output};
+use crate::{
+    ConnectionTest, Description, Detector, Guard, Location, Message, Options, Output,
+    message::{Ack, Body, Nack, Ping},
+};
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 7950);
 /// Time between two datagrams.
@@ -38,9 +41,19 @@ pub fn failure_detector(mut input: &[u8]) {
         let Some((length, rest)) = input.split_first() else { return };
         let record;
         (record, input) = rest.split_at(rest.len().min(usize::from(*length)));
+        drop(minicbor::decode::<Version>(record).map(|version| version.to_string()));
         let from = if length % 2 == 0 { Endpoint::udp(PEER) } else { Endpoint::tcp(PEER) };
         assert!(!matches!(sessions.receive(from, record, now), Ok(Some(_))));
-        if let Some(message) = Message::decode(record) {
+        if let Some(mut message) = Message::decode(record) {
+            // The fuzzer cannot guess the number of a ping, so its number is the age of the ping.
+            if let Some(
+                Body::Ack(Ack { ping: Ping { number, .. }, .. })
+                | Body::IndirectAck { ack: Ack { ping: Ping { number, .. }, .. }, .. }
+                | Body::Nack(Nack { number, .. }),
+            ) = &mut message.body
+            {
+                number.0 = detector.clock.number(now).0.wrapping_sub(number.0);
+            }
             guard.handle_message(&detector, from, &message, now);
             detector.handle_message(from, message, now);
         }

@@ -1,28 +1,46 @@
 //! Failure detector between daemons, without I/O. Strategies supply the members, so it only decides which are
-//! dead.
+//! dead. The terms are those of [SWIM] and [Lifeguard].
 //!
-//! 1. The living members form a ring. Each sends a *ring message* to its successor, as `FD_SOCK` of [JGroups]
-//!    watches one neighbour. So the traffic at rest does not depend on the size of the cluster. A node that
-//!    receives nothing sends no ring message, and its pings do not count. So `alive` shows both directions.
-//! 2. If a ring message is late, its sender is a *suspect*. It is pinged in rounds: directly, and through two
-//!    *witnesses*. These are the indirect probes of [SWIM]. Any answer ends the suspicion.
-//! 3. A round counts only if a witness replies, with the `nack` of [Lifeguard]. So an observer that is slow
-//!    or has lost its network sends no alert. It decides for itself after the grace period.
-//! 4. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process
-//!    has a grace period.
-//! 5. The conclusion is sent to all members as an *alert*, as in [Rapid]. Each verifies it before it reports
-//!    it, as `VERIFY_SUSPECT` of [JGroups] does. This replaces SWIM's wait for a refutation by gossip. A member that
-//!    reaches the machine itself still grants the grace period.
-//! 6. Each message has a digest of the living members. A difference from the predecessor reveals a lost
-//!    alert, or member lists that differ. If several members differ, the predecessor receives the dead ones, and
-//!    probes them. Witnesses are queried in turn about members that are up without an answer.
-//! 7. Each message names the incarnation of its sender. An earlier start of a name changes nothing while a
-//!    later one answers, as in memberlist.
-//! 8. If the port of a suspect is open, the ping is repeated by TCP, as in memberlist. While a peer answers only
-//!    by TCP, all pings and alerts use both protocols.
-//! 9. A daemon without a node is a *watcher*. It pings the members in turn, and receives their alerts.
-//! 10. A daemon that falls behind with its datagrams prolongs its rounds, as with the local health of [Lifeguard].
-//!     It repeats its recent answers, because the next pings of their observers may still be unread.
+//! # States of a peer
+//!
+//! ```text
+//!             no ack
+//!   new ───────────────► unanswered ──────────────────────────────┐
+//!    │ ack                  │ ack                                 │ a witness has found it dead
+//!    ▼                      │                                     ▼
+//!  alive ◄──────────────────┘            no ack     ┌─ dead ──────────────────────────┐
+//!   ▲ ▲ └── late ack, or alert ──► suspect ───────► │  frozen ─────────────► stopped  │
+//!   │ └──── ack: refutation ─────────┘              │    ▲     by its port      ▲     │
+//!   └────── ack of a ping after the death ───────── │    └───► unreachable ◄────┘     │
+//!                                                   └─────────────────────────────────┘
+//! ```
+//!
+//! # A probe
+//!
+//! ```text
+//! observer                witness                 suspect
+//!    ── Ping n ──────────────────────────────────────►
+//!    ── PingRequest n ───────► ── Ping n ────────────►
+//!    ◄──────────────── Nack n ─
+//!    ◄───────── IndirectAck n ─ ◄───────────── Ack n ─
+//! ```
+//!
+//! # Rules
+//!
+//! 1. **Only an ack with the number of a recent ping shows life.** Any other message can at most cause a ping.
+//! 2. **A ping subscribes its sender to news:** the description of the receiver, and its alerts.
+//! 3. **Each node names an *observer*,** which pings it twice per second. With equal lists, the observers form a
+//!    ring, as with `FD_SOCK` of [JGroups]. A daemon that would receive no alert about a member observes that member
+//!    itself. A *watcher* is a daemon that no other daemon lists.
+//! 4. A suspect is pinged in rounds, directly and through *witnesses*. A round counts only if a witness sends its
+//!    nack. So a daemon that is slow or cut off sends no alert, and decides for itself after the grace period.
+//! 5. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process has a
+//!    grace period. If its port is open, the ping is repeated by TCP, as in memberlist.
+//! 6. The conclusion is sent as an *alert*, as in [Rapid]. Each receiver verifies it with a short probe. This
+//!    replaces SWIM's wait for a refutation by gossip.
+//! 7. Each ack has a digest of the living members, which reveals lost news.
+//! 8. An earlier incarnation of a name changes nothing while a later one answers, as in memberlist.
+//! 9. Unanswered pings have a budget. If all replies are late, the rounds become longer: the *local health*.
 //!
 //! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
 //! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
@@ -33,7 +51,6 @@
 //! [Lifeguard]: https://arxiv.org/abs/1707.00788
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
-mod backlog;
 mod budget;
 mod detector;
 mod digest;
@@ -41,20 +58,23 @@ mod digest;
 pub mod fuzz;
 mod guard;
 mod message;
+mod observers;
 mod options;
 mod output;
 mod path_test;
+mod peer;
 mod peers;
+mod ping_number;
 mod probe;
 mod route;
+mod subscribers;
 
 pub use self::{
     detector::Detector,
     guard::{ConnectionTest, Guard, GuardOutput},
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     options::Options,
-    output::Output,
+    output::{Output, SuspicionEvent},
     path_test::{PathTest, Paths},
-    probe::PortState,
     route::{Location, PORTS},
 };

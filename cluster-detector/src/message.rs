@@ -1,201 +1,291 @@
-//! Messages between failure detectors.
+//! Messages between failure detectors, in [CBOR](https://www.rfc-editor.org/rfc/rfc8949).
+//!
+//! Each field and each variant has a number, which must never change or be used again. A receiver skips unknown
+//! fields and messages. A new field must be an `Option`, because earlier versions do not send it.
 
 use std::net::SocketAddr;
 
 use cluster_core::{Liveness, Node, NodeName};
 use cluster_datagram::{Endpoint, Transport};
-use serde::{Deserialize, Serialize};
+use minicbor::{Decode, Encode};
 
-use crate::digest::Digest;
+use crate::{digest::Digest, ping_number::PingNumber};
 
 /// Maximum size of the name, the addresses and the attributes of a node, as
 /// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
 /// failed check and for headers, also those of gossip.
 pub const DESCRIPTION_BYTES_MAX: usize = 700;
-/// Number of alerts that fit in a datagram.
-pub(crate) const ALERTS_MAX: usize = 48;
+/// Number of alerts, targets or opinions that fit in a datagram.
+pub(crate) const ITEMS_MAX: usize = 28;
 
 /// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
 /// messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(transparent)]
 pub struct NodeId(pub(crate) u64);
 
 /// Description of a node by its own daemon.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub struct Description {
     /// Name, incarnation and attributes of the node, and whether it is leaving or failing.
-    #[serde(with = "record")]
+    #[cbor(n(0), with = "record")]
     pub node: Node,
     /// Whether the application runs on while its daemon restarts. Then a stopped daemon has a grace period.
+    #[n(1)]
     pub outlives_daemon: bool,
     /// Whether the node has stopped answering its own daemon. The other daemons report it as
     /// [`Liveness::Frozen`].
+    #[n(2)]
     pub is_frozen: bool,
     /// Whether the daemon has a [`Guard`](crate::Guard).
+    #[n(3)]
     pub is_guarded: bool,
+    #[n(4)]
     pub(crate) revision: Revision,
+    /// Daemon that has to ping this one in each interval.
+    #[n(5)]
+    pub(crate) observer: Option<NodeId>,
 }
 
-/// Position of a description among those of one start of its daemon. Datagrams can overtake each other.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Position of a description among those of one run of its daemon. Datagrams can overtake each other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Revision {
-    /// Random number of the start.
-    pub(crate) start: u32,
+    /// Random number of the run.
+    #[n(0)]
+    pub(crate) run: u32,
+    #[n(1)]
     pub(crate) number: u32,
 }
 
 /// Message of one failure detector to another.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub struct Message {
+    #[n(0)]
     pub(crate) sender: NodeId,
-    /// Start of the sender. Two starts of one name can run at the same time.
+    /// Two incarnations of one name can run at the same time.
+    #[n(1)]
     pub(crate) incarnation: Option<u64>,
-    pub(crate) digest: Digest,
-    pub(crate) body: Body,
+    /// Revision of the sender's description.
+    #[n(2)]
+    pub(crate) revision: Revision,
+    /// `None` for a message of a later version.
+    #[n(3)]
+    pub(crate) body: Option<Body>,
 }
 
-/// New variants belong at the end, because their numbers are part of the datagram.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub(crate) enum Body {
-    /// Ring message: shows the successor in the ring that the sender lives. It has no answer.
-    Ring,
-    /// Request for an `Ack`. A witness sets `relay_to` to the observer, so that it needs no state.
-    Ping {
-        description: Description,
-        relay_to: Option<Requester>,
-        deaths: Deaths,
-    },
-    /// Answer to a `Ping`. It is also sent to all members when the description changes.
-    Ack {
-        description: Description,
-        relay_to: Option<Requester>,
-        deaths: Deaths,
-    },
-    /// Request to a witness to ping a suspect, at the address that the witness knows, and at this one.
-    PingRequest {
-        target: NodeId,
-        address: Option<SocketAddr>,
-        transport: Transport,
-        round: u32,
-        epoch: Epoch,
-    },
-    /// Immediate reply of a witness, with its own opinion of the suspect.
-    Nack {
-        target: NodeId,
-        round: u32,
-        conclusion: Option<Conclusion>,
-    },
-    /// Answer of a suspect at `address`, passed on by a witness.
+    #[n(0)]
+    Ping(#[n(0)] Ping),
+    #[n(1)]
+    Ack(#[n(0)] Ack),
+    #[n(2)]
+    PingRequest(#[n(0)] PingRequest),
+    #[n(3)]
+    Nack(#[n(0)] Nack),
+    /// Ack that a witness has received `from` a suspect.
+    #[n(4)]
     IndirectAck {
-        description: Description,
-        address: Endpoint,
-        epoch: Epoch,
+        #[n(0)]
+        ack: Ack,
+        #[n(1)]
+        from: Endpoint,
     },
-    /// Conclusions of the sender, at most [`ALERTS_MAX`].
-    Alerts(Vec<Alert>),
-    Guard(GuardMessage),
-    /// `Ping` of a watcher. For this time, it also receives the messages that the receiver sends to all members.
-    Watch {
-        lease_seconds: u32,
-        deaths: Deaths,
-    },
-    /// Peers that are dead for the sender, at most [`ALERTS_MAX`]. Unlike alerts, they may be out of date.
-    DeadPeers(Vec<NodeId>),
+    /// News: the sender has changed. It does not show that the sender can be reached.
+    #[n(5)]
+    Description(#[n(0)] Description),
+    /// News: conclusions of the sender.
+    #[n(6)]
+    Alerts(#[n(0)] Vec<Alert>),
+    /// News: the sender no longer observes this node.
+    #[n(7)]
+    Unobserved(#[n(0)] NodeId),
+    /// The sender no longer lists the receiver.
+    #[n(8)]
+    Unsubscribe,
+    #[n(9)]
+    DeadPeersRequest,
+    /// Some peers that are dead for the sender. Unlike alerts, they may be out of date.
+    #[n(10)]
+    DeadPeers(#[n(0)] Vec<NodeId>),
+    #[n(11)]
+    Guard(#[n(0)] GuardMessage),
+    /// News: the daemon of this node may be new, and then has no subscribers.
+    #[n(12)]
+    Started(#[n(0)] NodeId),
 }
 
-/// Sender of a `PingRequest`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Requester {
-    pub(crate) address: Endpoint,
-    pub(crate) epoch: Epoch,
+/// Request for an [`Ack`]. Unless it comes from a witness, it subscribes its sender to news.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Ping {
+    #[n(0)]
+    pub(crate) number: PingNumber,
+    /// Sender of the [`PingRequest`], so that a witness needs no state.
+    #[n(1)]
+    pub(crate) relay_to: Option<Endpoint>,
 }
 
-/// Counter of an observer, which starts at a random value and advances when a peer is found dead. An indirect answer
-/// repeats the epoch of its request, like SWIM's sequence number. A slow witness can pass it on after the death.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Epoch(pub(crate) u8);
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Ack {
+    #[n(0)]
+    pub(crate) ping: Ping,
+    #[n(1)]
+    pub(crate) description: Description,
+    #[n(2)]
+    pub(crate) digest: Digest,
+    /// Whether the sender lists the receiver, and so needs its news.
+    #[n(3)]
+    pub(crate) is_subscribed: bool,
+}
 
-/// Number of deaths that the sender of a ping has found so far. The answer repeats it, and refutes only these deaths,
-/// because a slow daemon can answer an old ping after it has become unreachable.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Deaths(pub(crate) u32);
+/// Request to a witness to ping some suspects: SWIM's `ping-req`.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct PingRequest {
+    #[n(0)]
+    pub(crate) number: PingNumber,
+    #[n(1)]
+    pub(crate) targets: Vec<Target>,
+    #[n(2)]
+    pub(crate) transport: Transport,
+}
 
-impl Deaths {
-    /// Value in a repeated answer.
-    pub(crate) const NONE: Self = Self(0);
-    /// Value in a new description, which is sent without a ping.
-    pub(crate) const ALL: Self = Self(u32::MAX);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Target {
+    #[n(0)]
+    pub(crate) id: NodeId,
+    /// Without an address, a witness pings only a peer that answers it. That spares the network and its ARP table.
+    #[n(1)]
+    pub(crate) address: Option<SocketAddr>,
+}
+
+/// Immediate reply of a witness.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Nack {
+    #[n(0)]
+    pub(crate) number: PingNumber,
+    #[n(1)]
+    pub(crate) opinions: Vec<Opinion>,
+}
+
+/// Own result of a witness for one target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Opinion {
+    #[n(0)]
+    pub(crate) target: NodeId,
+    #[n(1)]
+    pub(crate) conclusion: Option<Conclusion>,
+}
+
+/// Conclusion that an observer sends to its subscribers, which verify it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Alert {
+    #[n(0)]
+    pub(crate) target: NodeId,
+    #[n(1)]
+    pub(crate) conclusion: Conclusion,
+}
+
+/// Result for one incarnation of a node that does not answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Conclusion {
+    #[cbor(n(0), with = "liveness")]
+    pub(crate) liveness: Liveness,
+    #[n(1)]
+    pub(crate) incarnation: Option<u64>,
 }
 
 /// Message of one [`Guard`](crate::Guard) to another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub(crate) enum GuardMessage {
     /// Request to test all connections.
+    #[n(0)]
     Request {
+        #[n(0)]
         poll: u32,
+        #[n(1)]
         is_vote: bool,
     },
+    #[n(1)]
     Answer {
+        #[n(0)]
         poll: u32,
+        #[n(1)]
         summary: Summary,
     },
     /// Order to close all connections that leave a group.
+    #[n(2)]
     Close {
+        #[n(0)]
         group: Group,
     },
 }
 
 /// Result of a test of connections. Its size does not depend on their number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub(crate) struct Summary {
+    #[n(0)]
     pub(crate) group: Group,
+    #[n(1)]
     pub(crate) clearance: Clearance,
 }
 
 /// Digest of a set of nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
 pub(crate) struct Group(u64);
 
 /// Whether a node may be connected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
 pub(crate) enum Clearance {
+    #[n(0)]
     Clear,
     /// The connection to this node may have been closed by its other end.
-    Stale(NodeId),
+    #[n(1)]
+    Stale(#[n(0)] NodeId),
     /// A connected node has no guard, so nothing is closed early, and no dial waits.
+    #[n(2)]
     Unguarded,
 }
 
-/// Conclusion that an observer sends to all members, which verify it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Alert {
-    pub(crate) target: NodeId,
-    pub(crate) conclusion: Conclusion,
-}
-
-/// Finding that one start of a node is dead.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Conclusion {
-    pub(crate) liveness: Liveness,
-    pub(crate) incarnation: Option<u64>,
-}
-
 impl Message {
-    /// Returns the message in the format of postcard.
+    /// Returns the message in CBOR.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        // Postcard fails only for a sequence of unknown length.
-        postcard::to_stdvec(self).unwrap_or_default()
+        // Writing to a vector cannot fail.
+        minicbor::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads the result of [`Message::encode`]. Returns `None` for other bytes.
+    /// Reads the result of [`Message::encode`], also of a later version. Returns `None` for other bytes.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
+        minicbor::decode(bytes).ok()
+    }
+
+    /// Whether this version has the kind of the message. Other messages have no effect.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.body.is_some()
     }
 }
 
 impl NodeId {
+    /// Sender that is no node, and needs no news. No name is known to have this hash.
+    pub(crate) const ANONYMOUS: Self = Self(0);
+
     pub(crate) fn of(name: &NodeName) -> Self {
         Self(hash(name.as_str().as_bytes()))
     }
@@ -208,8 +298,12 @@ impl Group {
 }
 
 impl Revision {
-    pub(crate) fn is_before(self, other: Self) -> bool {
-        self.start == other.start && self.number < other.number
+    pub(crate) fn advance(&mut self) {
+        self.number = self.number.saturating_add(1);
+    }
+
+    pub(crate) fn is_news_for(self, known: Self) -> bool {
+        self.run != known.run || self.number > known.number
     }
 }
 
@@ -217,13 +311,25 @@ impl Description {
     /// Creates a description.
     #[must_use]
     pub fn new(node: Node, outlives_daemon: bool) -> Self {
-        Self { node, outlives_daemon, is_frozen: false, is_guarded: false, revision: Revision::default() }
+        Self {
+            node,
+            outlives_daemon,
+            is_frozen: false,
+            is_guarded: false,
+            revision: Revision::default(),
+            observer: None,
+        }
     }
 
     /// Creates the description of a daemon without a node. No member has this name.
     #[expect(clippy::expect_used, reason = "the name is a valid constant")]
-    pub(crate) fn of_watcher() -> Self {
+    #[must_use]
+    pub fn of_watcher() -> Self {
         Self::new(Node::try_new("watcher@nohost").expect("a valid name"), false)
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        NodeId::of(self.node.name())
     }
 
     /// Returns a number that changes with the description. It is never 0.
@@ -243,46 +349,60 @@ fn hash(bytes: &[u8]) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// Serde format of a node: its name, and its encoded entries.
+/// Format of a node: its name, and its encoded entries.
 mod record {
     use cluster_core::{Node, NodeName};
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+    use minicbor::{
+        Decoder, Encoder,
+        bytes::ByteSlice,
+        decode::Error as DecodeError,
+        encode::{Error as EncodeError, Write},
+    };
 
-    pub(super) fn serialize<S: Serializer>(node: &Node, serializer: S) -> Result<S::Ok, S::Error> {
-        (node.name().as_str(), node.entry_bytes()).serialize(serializer)
+    pub(super) fn encode<C, W: Write>(
+        node: &Node,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        encoder.array(2)?.str(node.name().as_str())?.bytes(node.entry_bytes())?.ok()
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Node, D::Error> {
-        let (name, entries) = <(String, Vec<u8>)>::deserialize(deserializer)?;
-        let name = NodeName::try_new(&name).map_err(D::Error::custom)?;
-        Node::from_entry_bytes(name, &entries).map_err(D::Error::custom)
+    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Node, DecodeError> {
+        let (name, entries): (&str, &ByteSlice) = decoder.decode()?;
+        let name = NodeName::try_new(name).map_err(DecodeError::custom)?;
+        Node::from_entry_bytes(name, entries).map_err(DecodeError::custom)
+    }
+}
+
+/// Format of a result: a number. An unknown number is no death, so the other alerts of its message still count.
+mod liveness {
+    use cluster_core::Liveness;
+    use minicbor::{
+        Decoder, Encoder,
+        decode::Error as DecodeError,
+        encode::{Error as EncodeError, Write},
+    };
+
+    const NUMBERS: [(u32, Liveness); 3] =
+        [(1, Liveness::Unreachable), (2, Liveness::Stopped), (3, Liveness::Frozen)];
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "minicbor requires this signature")]
+    pub(super) fn encode<C, W: Write>(
+        liveness: &Liveness,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), EncodeError<W::Error>> {
+        encoder.u32(NUMBERS.iter().find(|(_, it)| it == liveness).map_or(0, |(number, _)| *number))?.ok()
+    }
+
+    pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Liveness, DecodeError> {
+        let number = decoder.u32()?;
+        Ok(NUMBERS
+            .iter()
+            .find(|(it, _)| *it == number)
+            .map_or(Liveness::Unanswered, |(_, liveness)| *liveness))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::net::Ipv6Addr;
-
-    use cluster_core::FAILURE_BYTES_MAX;
-    use cluster_datagram::{DATAGRAM_BYTES_MAX, Sessions};
-
-    use super::*;
-
-    #[test]
-    fn the_largest_messages_fit_in_a_datagram() {
-        let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
-        let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
-        let description = Description::new(node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX)), true);
-        let mut digest = Digest::default();
-        digest.replace(u64::MAX - 1, 0, u64::MAX);
-        let address = Endpoint::tcp((Ipv6Addr::LOCALHOST, u16::MAX).into());
-        let relay_to = Some(Requester { address, epoch: Epoch(u8::MAX) });
-        let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: Some(u64::MAX) };
-        let alerts = vec![Alert { target: NodeId(u64::MAX), conclusion }; ALERTS_MAX];
-        for body in [Body::Ack { description, relay_to, deaths: Deaths::ALL }, Body::Alerts(alerts)] {
-            let message = Message { sender: NodeId(u64::MAX), incarnation: Some(u64::MAX), digest, body };
-            assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
-            assert!(message.encode().len() + Sessions::OVERHEAD_BYTES <= DATAGRAM_BYTES_MAX);
-        }
-    }
-}
+mod tests;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use cluster_core::{NodeName, Observation};
+use cluster_core::{NodeName, Observation, Suspicion};
 use cluster_datagram::Endpoint;
 
 use crate::message::{Message, NodeId};
@@ -17,4 +17,32 @@ pub enum Output {
     Connect(NodeId, SocketAddr),
     /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
     Observed(NodeName, Observation),
+    /// Log and count this. It changes no member.
+    Suspicion(NodeName, SuspicionEvent, Suspicion),
+}
+
+/// Step of a suspicion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SuspicionEvent {
+    /// A living member has missed its first pings, or an alert about it has arrived.
+    Raised,
+    /// The suspect has answered.
+    Refuted,
+    /// The member is dead.
+    Confirmed,
+}
+
+impl SuspicionEvent {
+    /// All steps, in the order of their numbers.
+    pub const ALL: [Self; 3] = [Self::Raised, Self::Refuted, Self::Confirmed];
+
+    /// Returns the name for logs and metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Raised => "raised",
+            Self::Refuted => "refuted",
+            Self::Confirmed => "confirmed",
+        }
+    }
 }

@@ -5,17 +5,15 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use cluster_core::{Node, NodeName};
+use cluster_core::NodeName;
 use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
-    digest::Digest,
-    message::{Body, Deaths, Description, Epoch, Message, NodeId},
+    message::{Ack, Body, Description, Message, NodeId, Ping, PingRequest, Revision, Target},
+    ping_number::PingNumber,
 };
 
 const TRANSPORTS: [Transport; 2] = [Transport::Udp, Transport::Tcp];
-/// Sender of all messages. No name is known to have this hash.
-const SENDER: NodeId = NodeId(0);
 
 /// Test of several daemons.
 #[derive(Debug)]
@@ -63,32 +61,25 @@ impl PathTest {
     pub fn messages(&self) -> Vec<(Endpoint, Message)> {
         let mut messages = Vec::new();
         let mut add = |address, transport, body| {
-            let message = Message { sender: SENDER, incarnation: None, digest: Digest::default(), body };
+            let message = Message {
+                sender: NodeId::ANONYMOUS,
+                incarnation: None,
+                revision: Revision::default(),
+                body: Some(body),
+            };
             messages.push((Endpoint { address, transport }, message));
         };
-        let description = Description::new(Node::new(self.local.clone()), false);
+        let number = PingNumber::default();
         for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
         {
             if !paths.outbound.contains(&transport) {
-                add(
-                    *address,
-                    transport,
-                    Body::Ping { description: description.clone(), relay_to: None, deaths: Deaths::NONE },
-                );
+                add(*address, transport, Body::Ping(Ping { number, relay_to: None }));
             }
-            let target = NodeId::of(&self.local);
-            for by in TRANSPORTS.into_iter().filter(|_| !paths.inbound.contains(&transport)) {
-                add(
-                    *address,
-                    by,
-                    Body::PingRequest {
-                        target,
-                        address: self.local_address,
-                        transport,
-                        round: 0,
-                        epoch: Epoch::default(),
-                    },
-                );
+            if !paths.inbound.contains(&transport) {
+                for by in TRANSPORTS {
+                    let targets = vec![Target { id: NodeId::of(&self.local), address: self.local_address }];
+                    add(*address, by, Body::PingRequest(PingRequest { number, targets, transport }));
+                }
             }
         }
         messages
@@ -99,12 +90,12 @@ impl PathTest {
         for (name, (_, paths)) in self.peers.iter_mut().filter(|(_, (address, _))| *address == from.address) {
             let is_peer = NodeId::of(name) == message.sender;
             let (passed, transport) = match &message.body {
-                Body::Ack { .. } if is_peer => (&mut paths.outbound, from.transport),
-                Body::Ack { description, .. } => {
+                Some(Body::Ack(_)) if is_peer => (&mut paths.outbound, from.transport),
+                Some(Body::Ack(Ack { description, .. })) => {
                     paths.other_node = Some(description.node.name().clone());
                     continue;
                 }
-                Body::IndirectAck { description, address, .. }
+                Some(Body::IndirectAck { ack: Ack { description, .. }, from: address })
                     if is_peer
                         && *description.node.name() == self.local
                         && (!self.is_advertised || Some(address.address) == self.local_address) =>

@@ -2,160 +2,40 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     ops::Bound,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use cluster_core::{Liveness, NodeName, Observation};
+use cluster_core::{Liveness, NodeName};
 use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Conclusion, Deaths, Description, Epoch, NodeId, Revision},
-    route::{Location, Route},
+    message::{Conclusion, NodeId},
+    peer::{GRACE_PERIOD, Peer, Subscription},
+    route::Location,
 };
 
-/// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
-pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// Witnesses in each round.
 pub(crate) const WITNESSES: usize = 2;
 /// Number of members among which witnesses are chosen that are not suspects themselves.
 const WITNESS_CANDIDATES: usize = 8;
 
-#[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent properties from the description")]
-pub(crate) struct Peer {
-    pub(crate) name: NodeName,
-    pub(crate) route: Route,
-    pub(crate) outlives_daemon: bool,
-    pub(crate) is_frozen: bool,
-    pub(crate) is_guarded: bool,
-    pub(crate) revision: Revision,
-    pub(crate) epoch: Epoch,
-    /// Value of [`Peers::deaths`] after the last death of this peer.
-    death: Deaths,
-    pub(crate) answered_at: Option<Instant>,
-    /// Witness that has passed on the last indirect answer of a living peer. In a partial partition, few others can.
-    pub(crate) witness: Option<NodeId>,
-    /// Start that the liveness is about, and whether that start has announced that it left.
-    pub(crate) incarnation: Option<u64>,
-    pub(crate) has_left: bool,
-    /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
-    pub(crate) is_restored: bool,
-    pub(crate) connection: ConnectionAge,
-    /// Whether a connection to a peer with a guard was opened after its last answer.
-    pub(crate) is_reconnected: bool,
-    /// Whether the member is up, for example by its heartbeats.
-    is_expected: bool,
-    /// `None` until the first probe has ended.
-    liveness: Option<Liveness>,
-    /// Version of the description while the peer is alive, otherwise 0.
-    version: u64,
-}
-
-/// Age of the connection that a connector holds to a peer, compared with the last conclusion about that peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConnectionAge {
-    /// A connection may exist that is older than the last conclusion. It may be dead without a sign.
-    Old,
-    None,
-    /// The connection was opened after the peer was found dead.
-    New,
-}
-
-/// Invariant: the other fields agree with `all`.
+/// Invariant: the other fields agree with `all`. [`Peers::update`] keeps it.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     all: BTreeMap<NodeId, Peer>,
     alive: BTreeSet<NodeId>,
     dead: BTreeSet<NodeId>,
+    unanswered: BTreeSet<NodeId>,
     unwatched: BTreeSet<NodeId>,
+    ring: BTreeSet<NodeId>,
+    renewed: BTreeSet<NodeId>,
     digest: Digest,
-    deaths: Deaths,
+    has_changed: bool,
     /// Number of peers at each address.
     hosts: BTreeMap<IpAddr, usize>,
-}
-
-impl Peer {
-    pub(crate) fn liveness(&self) -> Option<Liveness> {
-        self.liveness
-    }
-
-    pub(crate) fn is_alive(&self) -> bool {
-        self.liveness == Some(Liveness::Alive)
-    }
-
-    pub(crate) fn is_dead(&self) -> bool {
-        self.liveness.is_some_and(Liveness::is_dead)
-    }
-
-    fn is_unwatched(&self) -> bool {
-        self.is_expected && self.liveness.is_some() && !self.is_alive()
-    }
-
-    /// Whether this start is known to be dead, or a later one.
-    pub(crate) fn has_died(&self, incarnation: Option<u64>) -> bool {
-        self.is_dead() && incarnation <= self.incarnation
-    }
-
-    /// Whether the peer was found dead after a ping with this number.
-    pub(crate) fn has_died_after(&self, deaths: Deaths) -> bool {
-        self.is_dead() && deaths < self.death
-    }
-
-    pub(crate) fn is_unreachable(&self) -> bool {
-        self.liveness == Some(Liveness::Unreachable)
-    }
-
-    /// Whether the peer has answered since the start of the local daemon.
-    pub(crate) fn is_described(&self) -> bool {
-        self.revision != Revision::default()
-    }
-
-    /// Whether the peer has a guard, or only other daemons know that.
-    pub(crate) fn may_be_guarded(&self) -> bool {
-        self.is_guarded || (self.is_unreachable() && !self.is_described())
-    }
-
-    /// Whether the connected node may run without the daemon that has described it, as after a rollback.
-    pub(crate) fn may_lack_daemon(&self) -> bool {
-        self.has_left || self.is_reconnected
-    }
-
-    pub(crate) fn set_connected(&mut self, is_connected: bool) {
-        let is_new = self.is_dead() && self.connection != ConnectionAge::Old;
-        self.connection = match (is_connected, is_new) {
-            (false, _) => ConnectionAge::None,
-            (true, false) => ConnectionAge::Old,
-            (true, true) => ConnectionAge::New,
-        };
-    }
-
-    /// Takes over the description of a living node. Returns what the membership needs.
-    pub(crate) fn describe(&mut self, description: Description) -> Observation {
-        let Description { node, outlives_daemon, is_frozen, is_guarded, revision } = description;
-        (self.revision, self.is_frozen, self.is_guarded) = (revision, is_frozen, is_guarded);
-        (self.incarnation, self.has_left) = (node.incarnation().or(self.incarnation), node.has_left());
-        self.outlives_daemon = outlives_daemon && !self.has_left;
-        if is_frozen && !self.has_left {
-            Observation::Dead { conclusion: Liveness::Frozen, incarnation: self.incarnation }
-        } else {
-            Observation::Alive(node)
-        }
-    }
-
-    /// Returns the conclusion, if the peer is dead.
-    pub(crate) fn conclusion(&self) -> Option<Conclusion> {
-        let liveness = self.liveness.filter(|liveness| liveness.is_dead())?;
-        Some(Conclusion { liveness, incarnation: self.incarnation })
-    }
-
-    /// Whether a start is earlier than one that answers, and has not left.
-    pub(crate) fn supersedes(&self, incarnation: Option<u64>) -> bool {
-        let lives = (self.is_alive() || self.is_restored) && !self.has_left;
-        lives && incarnation.is_some() && incarnation < self.incarnation
-    }
 }
 
 impl Peers {
@@ -163,6 +43,7 @@ impl Peers {
         self.all.get(&id)
     }
 
+    /// Returns a peer, for a change on which no set depends.
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
         self.all.get_mut(&id)
     }
@@ -201,18 +82,8 @@ impl Peers {
             .collect()
     }
 
-    pub(crate) fn deaths(&self) -> Deaths {
-        self.deaths
-    }
-
     pub(crate) fn digest(&self) -> Digest {
         self.digest
-    }
-
-    /// Whether a description is of an earlier start than one that answers.
-    pub(crate) fn is_superseded(&self, description: &Description) -> bool {
-        let peer = self.get(NodeId::of(description.node.name()));
-        peer.is_some_and(|peer| peer.supersedes(description.node.incarnation()))
     }
 
     /// Whether the conclusion of another observer is news about the current start of a peer. An answer within the
@@ -237,17 +108,12 @@ impl Peers {
     }
 
     /// Replaces the location of a peer, which is added if it is new. Returns whether it is new or has moved.
-    pub(crate) fn locate(
-        &mut self,
-        id: NodeId,
-        name: &NodeName,
-        location: Location,
-        random: &mut fastrand::Rng,
-    ) -> bool {
+    pub(crate) fn locate(&mut self, id: NodeId, name: &NodeName, location: Location, now: Instant) -> bool {
         let is_new = self.get(id).is_none();
         self.release_hosts(id);
         location.hosts.iter().for_each(|host| *self.hosts.entry(*host).or_default() += 1);
-        self.entry(id, name, random).route.set_location(location) || is_new
+        self.all.entry(id).or_insert_with(|| Peer::new(name.clone(), now)).route.set_location(location)
+            || is_new
     }
 
     fn release_hosts(&mut self, id: NodeId) {
@@ -259,106 +125,97 @@ impl Peers {
         }
     }
 
-    /// Returns the addresses of random living peers, other than `target`. Its last witness is the first choice, and
-    /// suspects are the last one.
+    /// Returns some random living peers. Suspects are last.
     pub(crate) fn witnesses(
         &self,
-        target: NodeId,
         is_suspect: impl Fn(&NodeId) -> bool,
         random: &mut fastrand::Rng,
-    ) -> Vec<SocketAddr> {
-        let others = around(&self.alive, NodeId(random.u64(..))).filter(|id| *id != target);
-        let mut candidates: Vec<_> = others.take(WITNESS_CANDIDATES).collect();
+    ) -> Vec<NodeId> {
+        let mut candidates =
+            Vec::from_iter(around(&self.alive, NodeId(random.u64(..))).take(WITNESS_CANDIDATES));
         random.shuffle(&mut candidates);
-        if let Some(last) =
-            self.get(target).and_then(|peer| peer.witness).filter(|id| self.alive.contains(id))
-        {
-            candidates.retain(|id| *id != last);
-            candidates.insert(0, last);
-        }
         candidates.sort_by_key(is_suspect);
-        candidates.iter().filter_map(|id| self.get(*id)?.route.address()).take(WITNESSES).collect()
+        candidates
     }
 
-    /// Returns the peer that follows an id, whatever its liveness.
-    pub(crate) fn next(&self, id: NodeId) -> Option<NodeId> {
-        let mut later = self.all.range((Bound::Excluded(id), Bound::Unbounded));
-        later.next().or_else(|| self.all.first_key_value()).map(|(id, _)| *id)
-    }
-
-    /// Returns a peer, which is added if it is new.
-    fn entry(&mut self, id: NodeId, name: &NodeName, random: &mut fastrand::Rng) -> &mut Peer {
-        self.all.entry(id).or_insert_with(|| Peer {
-            name: name.clone(),
-            route: Route::default(),
-            outlives_daemon: false,
-            is_frozen: false,
-            is_guarded: false,
-            revision: Revision::default(),
-            epoch: Epoch(random.u8(..)),
-            death: Deaths::NONE,
-            answered_at: None,
-            witness: None,
-            incarnation: None,
-            has_left: false,
-            is_restored: false,
-            connection: ConnectionAge::Old,
-            is_reconnected: false,
-            is_expected: false,
-            liveness: None,
-            version: 0,
-        })
-    }
-
-    pub(crate) fn remove(&mut self, id: NodeId) {
-        self.set_liveness(id, Liveness::Unanswered, 0);
+    pub(crate) fn remove(&mut self, id: NodeId) -> Option<Peer> {
         self.release_hosts(id);
-        self.all.remove(&id);
-        self.unwatched.remove(&id);
+        let peer = self.all.remove(&id)?;
+        self.digest.replace(id.0, peer.version(), 0);
+        self.index(id, Default::default());
+        Some(peer)
     }
 
-    /// Returns the peers that are expected to answer, and do not. An earlier start of them may be dead.
+    /// Returns the peers whose first probe has ended without a result.
+    pub(crate) fn unanswered(&self) -> &BTreeSet<NodeId> {
+        &self.unanswered
+    }
+
+    /// Returns the peers that are expected to answer, and do not. An earlier incarnation may be dead.
     pub(crate) fn unwatched(&self) -> &BTreeSet<NodeId> {
         &self.unwatched
     }
 
-    pub(crate) fn set_expected(&mut self, id: NodeId, is_expected: bool) {
-        if let Some(peer) = self.all.get_mut(&id) {
-            peer.is_expected = is_expected;
-            include(&mut self.unwatched, id, peer.is_unwatched());
+    /// Returns the peers that can observe the local node.
+    pub(crate) fn ring(&self) -> &BTreeSet<NodeId> {
+        &self.ring
+    }
+
+    /// Returns the living peers that need a ping from time to time, to renew the subscription or to test the path.
+    pub(crate) fn renewed(&self) -> &BTreeSet<NodeId> {
+        &self.renewed
+    }
+
+    pub(crate) fn set_subscription(&mut self, id: NodeId, subscription: Subscription) {
+        self.update(id, |peer| peer.subscription = subscription);
+    }
+
+    /// Handles a restart of a daemon, which cannot observe a peer that has died in the meantime.
+    pub(crate) fn forget_observer(&mut self, id: NodeId) {
+        for peer in self.all.values_mut().filter(|peer| peer.observer == Some(id)) {
+            (peer.observer, self.has_changed) = (None, true);
         }
     }
 
-    /// Sets the liveness of a peer, and the version of its description if it is alive. Returns whether either
-    /// changed.
-    pub(crate) fn set_liveness(&mut self, id: NodeId, liveness: Liveness, version: u64) -> bool {
-        let Some(peer) = self.all.get_mut(&id) else { return false };
-        if (peer.liveness, peer.version) == (Some(liveness), version) {
-            return false;
+    /// Returns whether a set or an observer has changed since the last call.
+    pub(crate) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Changes a peer, and then the sets and the digest.
+    pub(crate) fn update<T>(&mut self, id: NodeId, change: impl FnOnce(&mut Peer) -> T) -> Option<T> {
+        let peer = self.all.get_mut(&id)?;
+        let (before, version) = ((sets_of(peer), peer.observer), peer.version());
+        let result = change(peer);
+        self.digest.replace(id.0, version, peer.version());
+        let sets = sets_of(peer);
+        if (sets, peer.observer) != before {
+            self.index(id, sets);
         }
-        self.digest.replace(id.0, peer.version, version);
-        if liveness.is_dead() {
-            peer.epoch.0 = peer.epoch.0.wrapping_add(1);
-            self.deaths.0 = self.deaths.0.saturating_add(1);
-            (peer.death, peer.witness) = (self.deaths, None);
+        Some(result)
+    }
+
+    fn index(&mut self, id: NodeId, sets: [bool; 6]) {
+        let Self { alive, dead, unanswered, unwatched, ring, renewed, .. } = self;
+        for (set, is_in) in [alive, dead, unanswered, unwatched, ring, renewed].into_iter().zip(sets) {
+            if is_in {
+                set.insert(id);
+            } else {
+                set.remove(&id);
+            }
         }
-        (peer.liveness, peer.version, peer.is_restored) = (Some(liveness), version, false);
-        peer.set_connected(peer.connection != ConnectionAge::None);
-        // The node may run on without its daemon.
-        peer.is_guarded &= liveness != Liveness::Stopped;
-        include(&mut self.alive, id, peer.is_alive());
-        include(&mut self.dead, id, peer.is_dead());
-        include(&mut self.unwatched, id, peer.is_unwatched());
-        true
+        self.has_changed = true;
     }
 }
 
-fn include(set: &mut BTreeSet<NodeId>, id: NodeId, is_in: bool) {
-    if is_in {
-        set.insert(id);
-    } else {
-        set.remove(&id);
-    }
+/// Returns whether a peer belongs to each set of [`Peers::index`].
+fn sets_of(peer: &Peer) -> [bool; 6] {
+    let (alive, dead) = (peer.is_alive(), peer.is_dead());
+    let unanswered = peer.liveness() == Some(Liveness::Unanswered);
+    let unwatched = peer.is_expected && (dead || unanswered);
+    let ring = alive && !peer.has_left && peer.subscription == Subscription::Active;
+    let renewed = alive && !peer.has_left && (!ring || peer.route.may_lack_udp());
+    [alive, dead, unanswered, unwatched, ring, renewed]
 }
 
 /// Returns the ids of a ring, from the successor of `id` to its predecessor. If `id` is in the ring, it is

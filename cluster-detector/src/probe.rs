@@ -1,227 +1,280 @@
-//! Probe of one peer: the evidence so far, and the conclusion that it allows.
+//! Probe of one peer: the evidence so far, the messages of each round, and the conclusion.
 //!
-//! All limits are numbers of rounds. A round lasts until the observer runs again, so its own pauses do not
+//! All limits are numbers of rounds. A round lasts until the local daemon runs again, so its own pauses do not
 //! count.
 
-use cluster_core::Liveness;
+use std::time::Instant;
 
-use crate::{message::Conclusion, peers::Peer, route::Search};
+use cluster_core::{Liveness, NodeName, PortState, Suspicion, Witness};
+
+use crate::{budget::Priority, message::Conclusion, peer::Peer, route::Search};
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
 pub(crate) const ROUNDS: u32 = 16;
-/// First rounds, which have no witnesses. A late ring message is usually a single lost packet.
-const DIRECT_ROUNDS: u32 = 2;
+/// First rounds, which have no witnesses. A late ack is usually a single lost packet.
+pub(crate) const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;
-/// Witnessed rounds after which the predecessors of a suspect are probed too, because the suspect was their
-/// observer.
+/// Witnessed rounds after which the peers that a suspect observes are probed too.
 const WIDENING_ROUNDS: u32 = 4;
-/// Distance between the steps that need no haste, such as pings after `2 * ROUNDS`.
+/// Distance between the pings of a probe that backs off.
 const SPARSE_ROUNDS: u32 = 4;
+/// Maximum number of witnesses in a [`Suspicion`].
+const SHOWN_WITNESSES_MAX: usize = 4;
 
-/// Result of a TCP connection to the port of a suspect.
+/// Question that a probe answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PortState {
-    /// The kernel accepted the connection: the daemon exists.
-    Open,
-    /// The kernel refused the connection: the daemon has ended.
-    Closed,
-    /// A firewall refused the connection with an ICMP message. It shows nothing about the machine.
-    Rejected,
+pub(crate) enum Purpose {
+    /// Whether a living peer still answers.
+    Check,
+    /// Whether a new, unanswered or dead peer answers.
+    Contact(Priority),
+    /// Whether the machine of a frozen or stopped peer still runs.
+    Machine,
+}
+
+/// Messages of one round.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Round {
+    pub(crate) search: Search,
+    /// Number of destinations that are pinged by TCP too.
+    pub(crate) by_tcp: usize,
+    pub(crate) has_witnesses: bool,
+    /// Whether the round waits for [`Budget::retry_time`](crate::budget::Budget::retry_time).
+    pub(crate) can_wait: bool,
+    pub(crate) tests_port: bool,
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent steps, each of which happens once")]
 pub(crate) struct Probe {
+    pub(crate) purpose: Purpose,
+    /// Only replies to pings from this time on count.
+    pub(crate) began: Instant,
+    /// Time of the last round with pings.
+    pub(crate) sent_at: Instant,
     /// Number of the current round, from 0.
-    round: u32,
-    /// Number of rounds in which a witness has replied, and the last of them.
+    pub(crate) round: u32,
+    /// Number of rounds with a request to a witness.
+    pub(crate) requested: u32,
+    /// Number of rounds in which a witness has replied, and the time of the last of them.
     witnessed: u32,
-    last_witnessed: Option<u32>,
+    last_witnessed: Option<Instant>,
     /// Rounds that the fastest reply of a witness has taken.
     round_trip: Option<u32>,
-    /// Value of `witnessed` that allows a conclusion.
-    required: u32,
-    /// Conclusion of another observer.
-    hearsay: Option<Conclusion>,
-    port: Option<PortState>,
-    /// Whether the machine has answered after another observer could not reach it, as across a broken link.
-    is_hearsay_refuted: bool,
-    /// Whether a request was sent to a witness.
-    pub(crate) has_witnesses: bool,
+    /// Value of `witnessed` when an alert arrived.
+    alerted_at: Option<u32>,
+    /// Conclusion of another daemon, from an alert or a nack.
+    reported: Option<Conclusion>,
+    /// Whether the machine has answered after another daemon could not reach it, as across a broken link.
+    is_report_refuted: bool,
     has_widened: bool,
+    /// Whether a message of the peer has caused a ping between two rounds.
+    pub(crate) has_extra_ping: bool,
+    /// Whether the suspicion was reported as raised.
+    pub(crate) is_raised: bool,
+    pub(crate) suspicion: Suspicion,
 }
 
 impl Probe {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(purpose: Purpose, now: Instant) -> Self {
         Self {
+            purpose,
+            began: now,
+            sent_at: now,
             round: 0,
+            requested: 0,
             witnessed: 0,
             last_witnessed: None,
             round_trip: None,
-            required: ROUNDS - DIRECT_ROUNDS,
-            hearsay: None,
-            port: None,
-            is_hearsay_refuted: false,
-            has_witnesses: false,
+            alerted_at: None,
+            reported: None,
+            is_report_refuted: false,
             has_widened: false,
+            has_extra_ping: false,
+            is_raised: false,
+            suspicion: Suspicion::default(),
         }
     }
 
-    // Evidence
-
-    /// Handles the reply of a witness. It may belong to an earlier round, if round trips are long.
-    pub(crate) fn handle_witness(&mut self, round: u32) {
-        if round <= self.round && self.last_witnessed < Some(round) {
-            self.last_witnessed = Some(round);
+    /// Handles the nack of a request. It may belong to an earlier round, if round trips are long.
+    pub(crate) fn handle_nack(&mut self, sent_at: Instant, round_trip: u32) {
+        if self.began <= sent_at && self.last_witnessed < Some(sent_at) {
+            self.last_witnessed = Some(sent_at);
             self.witnessed += 1;
-            self.round_trip = Some(self.round_trip.unwrap_or(ROUNDS).min(self.round - round));
+            self.round_trip = Some(self.round_trip.unwrap_or(ROUNDS).min(round_trip));
         }
+    }
+
+    /// Records the reply of a witness for the operator.
+    pub(crate) fn add_witness(&mut self, name: &NodeName, conclusion: Option<Liveness>) {
+        let witnesses = &mut self.suspicion.witnesses;
+        witnesses.retain(|witness| witness.name != *name);
+        witnesses.insert(0, Witness { name: name.clone(), conclusion });
+        witnesses.truncate(SHOWN_WITNESSES_MAX);
     }
 
     /// Handles an alert. Its sender has done the long probe, so a short one is enough.
-    pub(crate) fn handle_alert(&mut self, conclusion: Conclusion) {
-        self.hearsay = Some(conclusion);
-        self.required = self.required.min(self.witnessed + VERIFICATION_ROUNDS);
+    pub(crate) fn handle_alert(&mut self, sender: &str, conclusion: Conclusion) {
+        self.reported = Some(conclusion);
+        self.alerted_at.get_or_insert(self.witnessed);
+        self.suspicion.raised_by.get_or_insert_with(|| sender.to_owned());
+        self.suspicion.alert.get_or_insert(conclusion.liveness);
     }
 
     /// Handles the conclusion of a witness. It may be out of date, so the probe is not shortened.
     pub(crate) fn handle_opinion(&mut self, conclusion: Conclusion) {
-        self.hearsay = Some(conclusion);
+        self.reported = Some(conclusion);
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
-        if port != PortState::Rejected {
-            self.port = Some(port);
-            self.is_hearsay_refuted |= self.is_reported_unreachable();
+        // Until the first own test, a result belongs to an earlier probe.
+        if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_port()) {
+            self.suspicion.port = Some(port);
+            self.is_report_refuted |= self.has_port() && self.is_reported_unreachable();
         }
     }
 
-    pub(crate) fn next_round(&mut self) {
-        self.round = self.round.saturating_add(1);
+    /// Returns the messages of a round, or `None` if the probe backs off. A peer whose port is open is usually only
+    /// slow, and further pings would add to its load. That is different if it `shares_machine` with another node.
+    pub(crate) fn plan(&self, round: u32, peer: &Peer, shares_machine: bool) -> Option<Round> {
+        let distance =
+            if self.is_port_open() && !self.verifies_alert() { 2 * SPARSE_ROUNDS } else { SPARSE_ROUNDS };
+        let is_sparse = round % distance == DIRECT_ROUNDS;
+        let is_urgent = self.priority() == Priority::Urgent
+            || self.reported.is_some()
+            || (peer.is_restored && !self.has_port() && round >= SPARSE_ROUNDS);
+        let searches_ports = self.has_port()
+            && match self.purpose {
+                _ if shares_machine => true,
+                Purpose::Check => !self.is_port_open() && !peer.has_left,
+                // A daemon of another cluster may have the first port.
+                _ if peer.is_restored => (2 * ROUNDS - SPARSE_ROUNDS..2 * ROUNDS).contains(&round),
+                Purpose::Contact(_) | Purpose::Machine => self.is_port_open() && round == ROUNDS - 1,
+            };
+        let is_dense = searches_ports || (is_urgent && !self.is_port_open());
+        if round > 0 && !is_sparse && !(is_dense && round < 2 * ROUNDS) {
+            return None;
+        }
+        let direct_rounds = if is_urgent || shares_machine { DIRECT_ROUNDS } else { SPARSE_ROUNDS };
+        let is_late = self.reported.is_some() || (round >= direct_rounds && (is_urgent || is_sparse));
+        let search = match self.purpose {
+            _ if searches_ports => Search::Ports { round },
+            Purpose::Check | Purpose::Machine if !is_late => Search::None,
+            _ => Search::Addresses,
+        };
+        // A late ack by UDP is more likely at first.
+        let by_tcp = match round {
+            _ if round < ROUNDS / 2 => usize::from(peer.is_alive() && peer.route.may_lack_udp()),
+            ..ROUNDS if searches_ports && shares_machine => usize::MAX,
+            _ => usize::from(self.is_port_open()),
+        };
+        let tests_port = if self.reported.is_some() {
+            let is_due = round <= DIRECT_ROUNDS || self.has_port() || is_sparse;
+            is_due && self.is_reported_unreachable() && !self.is_report_refuted && peer.was_answering()
+        } else {
+            // The kernel repeats a lost attempt only after a second. At 30 % loss, the attempts of all rounds miss a
+            // paused daemon in about one of 10^4 probes.
+            let is_due = is_sparse || (!self.has_port() && round < ROUNDS);
+            is_due && !self.is_port_open() && (is_late || self.purpose == Purpose::Machine)
+        };
+        Some(Round {
+            search,
+            by_tcp,
+            has_witnesses: is_late,
+            tests_port,
+            can_wait: round > 0 && !is_urgent && !shares_machine,
+        })
     }
 
-    // Decisions
-
-    pub(crate) fn round(&self) -> u32 {
-        self.round
+    pub(crate) fn priority(&self) -> Priority {
+        if let Purpose::Contact(priority) = self.purpose { priority } else { Priority::Urgent }
     }
 
-    pub(crate) fn sends_pings(&self) -> bool {
-        self.round < 2 * ROUNDS || self.is_sparse_round()
-    }
-
-    /// Whether the first pings have failed, or those of another observer.
+    /// Whether the first pings have failed, or those of another daemon.
     pub(crate) fn is_suspicious(&self) -> bool {
-        self.round >= DIRECT_ROUNDS || self.hearsay.is_some()
+        self.round >= DIRECT_ROUNDS || self.is_reported()
     }
 
-    /// Returns the addresses to ping. If the port of a peer is open, it is usually only slow, and a search of further
-    /// ports would add to the load. That is different if it `shares_machine` with another node.
-    pub(crate) fn search(&self, is_alive: bool, shares_machine: bool) -> Search {
-        let is_last_chance = !is_alive && self.round >= ROUNDS - SPARSE_ROUNDS;
-        match self.port {
-            Some(PortState::Closed) => Search::Ports { round: self.round },
-            Some(_) if shares_machine || is_last_chance => Search::Ports { round: self.round },
-            _ if !is_alive || self.is_suspicious() => Search::Addresses,
-            _ => Search::None,
-        }
+    /// Whether another daemon has found the peer dead.
+    pub(crate) fn is_reported(&self) -> bool {
+        self.reported.is_some()
     }
 
-    /// Whether the round pings the open port by TCP. A late answer by UDP is more likely at first.
-    pub(crate) fn pings_by_tcp(&self) -> bool {
-        self.is_port_open() && self.round >= ROUNDS / 2
+    pub(crate) fn verifies_alert(&self) -> bool {
+        self.alerted_at.is_some()
     }
 
-    /// Whether the round has witnesses. A peer that is not `expected` to answer causes less traffic.
-    pub(crate) fn needs_witnesses(&self, is_expected: bool) -> bool {
-        self.is_suspicious() && (is_expected || self.hearsay.is_some() || self.is_sparse_round())
-    }
-
-    /// Whether the round tests the TCP port. The kernel repeats a lost attempt only after a second. At 30 % loss,
-    /// the attempts of all rounds miss a paused daemon in about one of 10^4 probes.
-    pub(crate) fn needs_connection(&self, is_expected: bool) -> bool {
-        let is_urgent = is_expected && self.port.is_none() && (DIRECT_ROUNDS..ROUNDS).contains(&self.round);
-        !self.is_port_open() && self.hearsay.is_none() && (is_urgent || self.is_sparse_round())
-    }
-
-    /// Whether the round tests the TCP port because another observer has not reached the machine.
-    pub(crate) fn verifies_port(&self) -> bool {
-        let is_due = self.round <= DIRECT_ROUNDS || self.has_port() || self.is_sparse_round();
-        is_due && self.is_reported_unreachable() && !self.is_hearsay_refuted
-    }
-
-    fn is_reported_unreachable(&self) -> bool {
-        self.hearsay.is_some_and(|it| it.liveness == Liveness::Unreachable)
+    /// Whether the witnesses of some round have not replied.
+    pub(crate) fn misses_nacks(&self) -> bool {
+        self.witnessed < self.requested
     }
 
     /// Whether the machine has accepted or refused a connection.
     pub(crate) fn has_port(&self) -> bool {
-        self.port.is_some()
-    }
-
-    /// Whether pings by TCP go to all destinations of the search, which UDP has tried by then.
-    pub(crate) fn searches_by_tcp(&self) -> bool {
-        self.has_port() && (ROUNDS / 2..ROUNDS).contains(&self.round)
-    }
-
-    fn is_port_open(&self) -> bool {
-        self.port == Some(PortState::Open)
-    }
-
-    fn is_sparse_round(&self) -> bool {
-        self.round % SPARSE_ROUNDS == DIRECT_ROUNDS
+        matches!(self.suspicion.port, Some(PortState::Open | PortState::Closed))
     }
 
     /// Returns `true` once, when the suspicion is strong enough to probe further nodes.
     pub(crate) fn take_widening(&mut self) -> bool {
-        let is_due = self.witnessed >= WIDENING_ROUNDS || self.round >= ROUNDS;
-        is_due && !std::mem::replace(&mut self.has_widened, true)
-    }
-
-    /// Whether the other members need the conclusion. Without witnesses, the observer itself may be the
-    /// cause.
-    pub(crate) fn is_alerting(&self) -> bool {
-        self.hearsay.is_none() && self.is_witnessed()
+        let is_due = (self.witnessed >= WIDENING_ROUNDS && !self.verifies_alert()) || self.round >= ROUNDS;
+        is_due && self.purpose == Purpose::Check && !std::mem::replace(&mut self.has_widened, true)
     }
 
     /// Whether enough rounds have had a witness. The verification of an alert lasts a further round trip, because the
     /// suspect may be slower than the witnesses.
-    fn is_witnessed(&self) -> bool {
-        self.witnessed >= (self.required + self.round_trip.unwrap_or(0)).min(ROUNDS - DIRECT_ROUNDS)
+    pub(crate) fn is_witnessed(&self) -> bool {
+        let complete = if self.is_port_open() { WIDENING_ROUNDS } else { ROUNDS - DIRECT_ROUNDS };
+        let verified = self.alerted_at.map(|at| at + VERIFICATION_ROUNDS + self.round_trip.unwrap_or(0));
+        self.witnessed >= verified.unwrap_or(complete).min(complete)
     }
 
-    /// Returns the liveness of the peer and the start that it is about, if the probe is over.
-    /// `grace_rounds` is the longest probe.
-    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32) -> Option<(Liveness, Option<u64>)> {
-        let (own, has_grace) = match self.port {
+    /// Returns the result, if the probe ends with this round. `grace_rounds` is the longest probe. A daemon that
+    /// `is_cut_off` ends all suspicions in one round, because its list would otherwise first shrink.
+    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<Conclusion> {
+        let (own, has_grace) = match self.suspicion.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
             // The daemon of the peer may restart together with the local one.
             Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon || peer.is_restored),
             Some(PortState::Open) => (Liveness::Frozen, true),
         };
-        let (liveness, has_grace) = match self.hearsay.map(|it| it.liveness) {
+        let (liveness, has_grace) = match self.reported.map(|it| it.liveness) {
             // An observer that has not reached the machine has granted no grace period.
-            Some(Liveness::Unreachable) if !self.is_hearsay_refuted => (Liveness::Unreachable, has_grace),
+            Some(Liveness::Unreachable) if !self.is_report_refuted => (Liveness::Unreachable, has_grace),
             Some(Liveness::Unreachable) | None => (own, has_grace),
             Some(liveness) => (liveness, false),
         };
-        let has_expired = self.round >= grace_rounds;
-        if peer.is_alive() {
+        let (rounds, incarnation) = (self.round.saturating_add(1), peer.incarnation);
+        let rounds_min = if self.purpose == Purpose::Check { DIRECT_ROUNDS } else { ROUNDS };
+        let has_expired = rounds >= if is_cut_off { rounds_min } else { grace_rounds };
+        if !matches!(self.purpose, Purpose::Contact(_)) {
             // A last survivor has no witnesses, and decides after the grace period.
             let is_over = has_expired || (self.is_witnessed() && !has_grace);
-            return is_over.then_some((liveness, peer.incarnation));
+            return is_over.then_some(Conclusion { liveness, incarnation });
         }
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
         // After a start without UDP, the witnesses reply only after seconds.
-        if peer.is_restored && !has_expired && (has_grace || (self.has_witnesses && !is_verified)) {
+        if peer.is_restored && !has_expired && (has_grace || (self.requested > 0 && !is_verified)) {
             return None;
         }
-        // Only a peer that has answered can be found dead. An answer to another observer is enough.
-        match self.hearsay.filter(|it| is_verified && !peer.has_died(it.incarnation)) {
-            Some(hearsay) => Some((liveness, hearsay.incarnation)),
-            None => (self.round >= ROUNDS)
-                .then(|| (peer.liveness().unwrap_or(Liveness::Unanswered), peer.incarnation)),
+        // Only a peer that has answered can be found dead. An answer to another daemon is enough.
+        match self.reported {
+            Some(reported) if is_verified && !peer.has_died(reported.incarnation) => {
+                Some(Conclusion { liveness, ..reported })
+            }
+            _ => (rounds >= ROUNDS).then(|| Conclusion {
+                liveness: peer.liveness().unwrap_or(Liveness::Unanswered),
+                incarnation,
+            }),
         }
+    }
+
+    fn is_reported_unreachable(&self) -> bool {
+        self.reported.is_some_and(|it| it.liveness == Liveness::Unreachable)
+    }
+
+    fn is_port_open(&self) -> bool {
+        self.suspicion.port == Some(PortState::Open)
     }
 }

@@ -3,7 +3,10 @@
 //! The source of a datagram may be a temporary address of IPv6, or a mapping of a NAT that only one peer can use.
 //! So a peer is reached at its own address, and a source is only a further candidate.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    ops::Range,
+};
 
 use cluster_datagram::{Endpoint, Transport};
 
@@ -33,6 +36,8 @@ pub(crate) struct Route {
     source: Option<SocketAddr>,
     /// Number of its answers by TCP since then.
     tcp_answers: u8,
+    /// Remaining rounds of [`Search::Ports`] that the single pings of a silent peer use.
+    port_search: Range<u32>,
 }
 
 /// Addresses that a ping goes to.
@@ -75,6 +80,22 @@ impl Route {
         self.tcp_answers >= TCP_ANSWERS_MAX
     }
 
+    /// Whether the last answer has come only by TCP.
+    pub(crate) fn may_lack_udp(&self) -> bool {
+        self.tcp_answers > 0
+    }
+
+    /// Handles a silent peer whose machine runs. Usually its daemon has not started yet, so the search is slow.
+    pub(crate) fn begin_port_search(&mut self) {
+        let steps = u32::from(PORTS / PORTS_PER_ROUND);
+        self.port_search = steps - 1..2 * steps - 1;
+    }
+
+    /// Returns the search for the next single ping.
+    pub(crate) fn next_search(&mut self) -> Search {
+        self.port_search.next().map_or(Search::Addresses, |round| Search::Ports { round })
+    }
+
     /// Replaces the location. Returns whether it has changed.
     pub(crate) fn set_location(&mut self, location: Location) -> bool {
         if self.address.is_some() && location.advertised != self.location.advertised {
@@ -110,6 +131,7 @@ impl Route {
         is_in_doubt: bool,
         first_port: u16,
     ) -> Vec<SocketAddr> {
+        self.port_search = Range::default();
         let is_other = self.rank(from.address, first_port) == Rank::Other;
         let is_usable = is_in_doubt || self.is_as_good(from.address, first_port);
         if !is_usable || self.address.replace(from.address) == self.address || !is_other {

@@ -91,6 +91,15 @@ pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
 }
 
+/// Lets a connection end with a reset. On Linux, the reset replaces the last packet of the handshake, so the connection
+/// never enters the listen queue. The TCP checks of `HAProxy` do the same. A failure only loses this effect.
+pub(crate) fn keep_half_open(socket: &impl AsFd) {
+    let socket = socket2::SockRef::from(socket);
+    drop(socket.set_linger(Some(Duration::ZERO)));
+    #[cfg(target_os = "linux")]
+    drop(socket.set_tcp_quickack(false));
+}
+
 /// ICMP errors that a socket has received. `connect` returns the same error for "port unreachable" as for a reset.
 #[derive(Debug)]
 pub(crate) struct IcmpErrors(

@@ -9,6 +9,7 @@
 mod destinations;
 mod fetch;
 mod member_list;
+mod monitoring;
 mod peers;
 mod received;
 mod schedule;
@@ -22,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_datagram::{Freshness, Header, Neighbours, ReplyTo};
+use cluster_datagram::{Freshness, Neighbours, ReplyTo};
 use cluster_sdk::{Changes, LocalNode, Node, NodeName, Now};
 
 pub use self::received::Received;
@@ -30,6 +31,7 @@ pub(crate) use self::received::{ALL, Tally};
 use self::{
     destinations::Destinations,
     fetch::{FETCH_INTERVAL_MIN, Fetch},
+    monitoring::Monitoring,
     peers::{EARLIER_IGNORED_FOR, PeerUpdate, Peers},
     schedule::Schedule,
     watcher::is_watcher,
@@ -51,6 +53,8 @@ const NAMELESS: &str = "nonode@nohost";
 /// Maximum delay of the answer to a new node. The delay is random, so that the answers do not arrive at the
 /// same time.
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(20);
+/// First wait for the answer of a seed. It doubles with each repetition.
+const JOIN_WAIT_MIN: Duration = Duration::from_millis(400);
 
 /// Datagram to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +70,10 @@ pub struct Transmit {
 pub enum Recipients {
     /// The multicast groups, the seeds, and these further addresses.
     Configured(Vec<SocketAddrV4>),
+    /// The multicast groups, and these addresses. Only a group reaches all daemons that share a port.
+    Groups(Vec<SocketAddrV4>),
+    /// Only these addresses.
+    Addresses(Vec<SocketAddrV4>),
     /// One daemon, for a challenge or its answer.
     Daemon(ReplyTo),
 }
@@ -96,6 +104,10 @@ pub struct Protocol {
     libcluster_at: Option<Instant>,
     destinations: Destinations,
     schedule: Schedule,
+    monitoring: Monitoring,
+    started_at: Instant,
+    /// Time from the start to the next repetition of the first heartbeat.
+    join_wait: Duration,
     /// Current request for the member list.
     fetch: Option<Fetch>,
     fetched_at: Option<Instant>,
@@ -129,6 +141,9 @@ impl Protocol {
             libcluster_at: None,
             destinations: Destinations::default(),
             schedule: Schedule::new(now.instant),
+            monitoring: Monitoring::default(),
+            started_at: now.instant,
+            join_wait: JOIN_WAIT_MIN,
             fetch: None,
             fetched_at: None,
             fetch_interval: FETCH_INTERVAL_MIN,
@@ -150,10 +165,9 @@ impl Protocol {
         if local.name.is_none() && local.present {
             local.name = self.local.name.clone().filter(is_watcher).or_else(watcher::random_name);
         }
-        // The other daemons must end their rare heartbeats too. After a join, they have already done so.
-        let ends_rare = self.is_rare() && !local.monitored;
+        self.monitoring.set(local.monitored, now, self.peers.timeout(self.peers.interval(false)));
         let was_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
-        if ends_rare || self.local != local || was_monitored == local.monitored {
+        if self.local != local || was_monitored == local.monitored {
             self.schedule.request(now);
         }
         self.local = local;
@@ -203,7 +217,7 @@ impl Protocol {
     }
 
     fn is_rare(&self) -> bool {
-        self.local.monitored && self.schedule.is_settled()
+        self.monitoring.is_announced() && self.schedule.is_settled()
     }
 
     fn has_libcluster(&self, now: Instant) -> bool {
@@ -263,7 +277,7 @@ impl Protocol {
         if !self.peers.is_allowed(sender, *source.ip()) {
             return Received::NotAllowed;
         }
-        self.handle_content(now.instant, source, &opened.message)
+        self.handle_content(now.instant, source, opened)
     }
 
     /// Handles a daemon that announces nothing, which would have to wait for rare heartbeats. With authentication, the
@@ -314,8 +328,8 @@ impl Protocol {
         }
     }
 
-    fn handle_content(&mut self, now: Instant, source: SocketAddrV4, message: &Message<'_>) -> Received {
-        let (Message { sender, incarnation, content, .. }, from) = (message, *source.ip());
+    fn handle_content(&mut self, now: Instant, source: SocketAddrV4, opened: &Opened<'_>) -> Received {
+        let (Message { sender, incarnation, content, .. }, from) = (&opened.message, *source.ip());
         let update = match content {
             Content::Heartbeat(heartbeat) => {
                 // A fresh heartbeat is not late, even if a wrong clock has made its incarnation an earlier one.
@@ -332,7 +346,16 @@ impl Protocol {
                         is_new |= !self.has_libcluster(now);
                         self.libcluster_at = Some(now);
                     }
-                    self.handle_heartbeat(now, heartbeat, is_new);
+                    // A daemon that has restarted next to its node knows only itself. A challenge is already an answer.
+                    let is_answered =
+                        matches!(opened.stamp, Some(Stamp::Header(header)) if header.is_answer());
+                    if (is_new || heartbeat.members == 1) && !is_answered {
+                        self.answer(now, from, heartbeat);
+                    }
+                    self.keep_frequent_for(now, heartbeat);
+                    if self.record.is_some() {
+                        self.fetch_if_behind(now, heartbeat);
+                    }
                 }
                 update
             }
@@ -378,27 +401,20 @@ impl Protocol {
         self.unicast(address).is_some_and(|address| self.destinations.learn(address, timeout, now))
     }
 
-    /// Answers a new node, and requests the member list if the sender knows more members.
-    fn handle_heartbeat(&mut self, now: Instant, heartbeat: &Heartbeat, is_new: bool) {
-        // A daemon that has restarted next to its node knows only itself. With unicast, only its seeds
-        // receive that.
-        let is_alone = heartbeat.members == 1;
-        if is_new || is_alone || !heartbeat.monitored {
-            self.keep_frequent_for(now, heartbeat);
-        }
+    /// Answers a new node. With unicast, each daemon answers only that node. With multicast, a few answer all nodes.
+    fn answer(&mut self, now: Instant, from: Ipv4Addr, heartbeat: &Heartbeat) {
         let Some(local) = self.record.as_ref().map(Node::name) else { return };
-        let has_only_seeds = heartbeat.port.is_some() && heartbeat.members < self.peers.members();
-        let is_chosen = || self.peers.is_answered_by(local, heartbeat.node.name());
-        if (is_new || is_alone) && (has_only_seeds || is_chosen()) {
-            self.schedule.request(now + ANSWER_DELAY_MAX.mul_f64(self.random.f64()));
+        let is_chosen = self.peers.is_answered_by(local, heartbeat.node.name());
+        match self.unicast((from, heartbeat.port)) {
+            Some(address) if heartbeat.interval.is_some() => self.destinations.introduce(address, is_chosen),
+            _ if is_chosen => self.schedule.request(now + ANSWER_DELAY_MAX.mul_f64(self.random.f64())),
+            _ => {}
         }
-        self.fetch_if_behind(now, heartbeat);
     }
 
-    /// Keeps the heartbeats frequent for a daemon that may have no answer of this node to its failure detector. If
-    /// this node died now, that daemon would wait for the time-out of rare heartbeats.
+    /// Keeps the heartbeats frequent for a daemon whose failure detector does not watch all members.
     fn keep_frequent_for(&mut self, now: Instant, heartbeat: &Heartbeat) {
-        if let Some(interval) = heartbeat.interval {
+        if let (Some(interval), false) = (heartbeat.interval, heartbeat.monitored) {
             let interval = interval.max(self.peers.interval(false));
             self.schedule.keep_frequent(now + self.peers.timeout(interval).min(2 * interval));
         }
@@ -422,8 +438,15 @@ impl Protocol {
     /// Returns the datagrams to send now.
     pub fn poll_transmit(&mut self, now: Now) -> Vec<Transmit> {
         let mut transmits = Vec::new();
+        if self.has_libcluster(now.instant) {
+            self.monitoring.end_delay(now.instant);
+        }
+        if self.monitoring.handle_timeout(now.instant) && self.schedule.is_settled() {
+            // The other daemons must end their rare heartbeats too.
+            self.schedule.request(now.instant);
+        }
         while let Some((to, header)) = self.neighbours.poll_transmit(now.instant) {
-            transmits.extend(self.heartbeat_with_header(Recipients::Daemon(to), header));
+            transmits.extend(self.stamped_heartbeat(Recipients::Daemon(to), Stamp::Header(header)));
         }
         if !self.is_announced() {
             // Heartbeats can be rare. This datagram makes each daemon send one.
@@ -431,81 +454,119 @@ impl Protocol {
                 && !self.has_seeds
                 && !std::mem::replace(&mut self.has_sent_listening, true)
             {
-                let header = self.neighbours.next_header();
-                transmits.extend(self.heartbeat_with_header(Recipients::Configured(Vec::new()), header));
+                let stamp = self.next_stamp(now, &Content::Listening);
+                transmits.extend(self.stamped_heartbeat(Recipients::Configured(Vec::new()), stamp));
             }
             return transmits;
         }
         let mut messages = Vec::new();
         // While the members are monitored, each has a daemon. Only a new node may need the copy for libcluster.
-        let has_only_daemons =
-            self.local.monitored && !self.schedule.is_initial() && !self.has_libcluster(now.instant);
+        let has_only_daemons = self.monitoring.is_announced()
+            && !self.schedule.is_initial()
+            && !self.has_libcluster(now.instant);
         let has_copy = (!has_only_daemons || self.schedule.is_requested()) && !self.is_watcher();
-        if self.schedule.handle_timeout(now.instant, self.interval(), self.is_rare(), &mut self.random) {
+        self.schedule.expire(now.instant);
+        if self.schedule.handle_timeout(
+            now.instant,
+            self.interval(),
+            self.monitoring.is_announced(),
+            &mut self.random,
+        ) {
             let learned = self.destinations.for_heartbeat(now.instant);
-            messages.push((self.heartbeat(), learned));
-            messages.extend(has_copy.then(|| (Content::ForLibcluster, Vec::new())));
+            messages.push((self.heartbeat(), Recipients::Configured(learned)));
+            messages.extend(has_copy.then(|| (Content::ForLibcluster, Recipients::Configured(Vec::new()))));
+        }
+        if let Some((addresses, has_groups)) = self.destinations.take_introductions() {
+            let to =
+                if has_groups { Recipients::Groups(addresses) } else { Recipients::Addresses(addresses) };
+            messages.push((self.heartbeat(), to));
+        }
+        if self.join_retry_at().is_some_and(|at| at <= now.instant) {
+            self.join_wait *= 2;
+            messages.push((self.heartbeat(), Recipients::Configured(Vec::new())));
         }
         messages.extend(self.poll_request(now.instant));
         for (to, source, after) in std::mem::take(&mut self.requested_pages) {
             let is_unicast =
                 self.has_seeds || self.peers.address(&to).is_some_and(|(_, port)| port.is_some());
             let source = Some(source).filter(|it| is_unicast && self.peers.is_allowed_address(*it.ip()));
-            messages.extend(self.page(now.instant, &to, after).map(|page| (page, Vec::from_iter(source))));
+            messages.extend(
+                self.page(now.instant, &to, after)
+                    .map(|page| (page, Recipients::Groups(Vec::from_iter(source)))),
+            );
         }
         transmits.extend(messages.into_iter().filter_map(|(content, to)| self.seal(now, content, to)));
         transmits
     }
 
+    /// Returns when the first heartbeat is repeated, because no node has answered. The seeds may be starting too.
+    fn join_retry_at(&self) -> Option<Instant> {
+        let is_joining =
+            self.has_seeds && !self.peers.has_had_node && self.join_wait < self.peers.interval(false);
+        is_joining.then(|| self.started_at + self.join_wait)
+    }
+
     /// Returns the leave message of the local node, if it has a name. It is sent several times, because
     /// datagrams can be lost.
     pub fn leave_message(&mut self, now: Now) -> Option<Transmit> {
-        self.seal(now, Content::Leave, self.destinations.current(now.instant))
+        self.seal(now, Content::Leave, Recipients::Configured(self.destinations.current(now.instant)))
     }
 
     fn heartbeat(&self) -> Content<'static> {
         let (interval, members) = (Some(self.interval()), self.peers.members());
         let port = self.has_seeds.then_some(self.advertised_port);
-        let monitored = self.local.monitored;
+        let monitored = self.monitoring.is_announced();
         let heartbeat = |node| Content::Heartbeat(Heartbeat { node, interval, members, port, monitored });
         self.record.clone().map_or(Content::Listening, heartbeat)
     }
 
-    /// Returns a heartbeat with a header. Unlike other messages, it needs no name of the local node.
-    fn heartbeat_with_header(&self, to: Recipients, header: Header) -> Option<Transmit> {
+    /// Returns a heartbeat with a stamp. Unlike other messages, it needs no name of the local node.
+    fn stamped_heartbeat(&self, to: Recipients, stamp: Stamp) -> Option<Transmit> {
         let sender = self.local.name.clone().or_else(|| NAMELESS.parse().ok())?;
         let (cluster, incarnation) =
             (Some(Cow::Borrowed(&*self.local.cluster)), Some(self.local.incarnation));
         let message = Message { sender, cluster, incarnation, content: self.heartbeat() };
-        let datagram = self.protection.as_ref()?.seal(&message, Stamp::Header(header));
+        let datagram = self.protection.as_ref()?.seal(&message, stamp);
         Some(Transmit { datagram, to })
     }
 
-    fn seal(&mut self, now: Now, content: Content<'_>, learned: Vec<SocketAddrV4>) -> Option<Transmit> {
-        let protection = self.protection.as_ref()?;
-        let stamp = if protection.is_authenticated() && content != Content::ForLibcluster {
+    fn seal(&mut self, now: Now, content: Content<'_>, to: Recipients) -> Option<Transmit> {
+        let stamp = self.next_stamp(now, &content);
+        let datagram = self.protection.as_ref()?.seal(&Message::of(&self.local, content)?, stamp);
+        Some(Transmit { datagram, to })
+    }
+
+    fn next_stamp(&mut self, now: Now, content: &Content<'_>) -> Stamp {
+        if self.is_authenticated() && *content != Content::ForLibcluster {
             Stamp::Header(self.neighbours.next_header())
         } else {
             Stamp::Time(self.replays.next_timestamp(now.wall))
-        };
-        let datagram = protection.seal(&Message::of(&self.local, content)?, stamp);
-        Some(Transmit { datagram, to: Recipients::Configured(learned) })
+        }
     }
 
     // Time and reports
 
     /// Returns the changes to report now.
     pub fn poll_changes(&mut self, now: Instant) -> Option<Changes> {
-        self.peers.poll_changes(now)
+        if let Some(since) = self.monitoring.take_deadline(now)
+            && self.is_announced()
+        {
+            return Some(Changes::default().with_silent(self.peers.rare_and_silent(since)));
+        }
+        self.peers.poll_changes(now, self.is_authenticated())
     }
 
     /// Returns when to call [`Protocol::poll_transmit`] and [`Protocol::poll_changes`] next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let fetch = self.fetch.as_ref().map(|fetch| fetch.due);
-        let sent = [Some(self.schedule.poll_timeout()), fetch].into_iter().flatten().min();
+        let sent =
+            [Some(self.schedule.poll_timeout()), fetch, self.join_retry_at()].into_iter().flatten().min();
         let sent = sent.filter(|_| self.is_announced());
-        sent.into_iter().chain(self.peers.poll_timeout()).chain(self.neighbours.poll_timeout()).min()
+        [sent, self.peers.poll_timeout(), self.neighbours.poll_timeout(), self.monitoring.poll_timeout()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 

@@ -21,6 +21,7 @@ pub use self::{
     prune::PrunePolicy, report::ReportRefused, reported_node::FORGET_AFTER, topology::TopologySpec,
 };
 pub(crate) use self::{
+    report::Living,
     reported_node::{Absence, ReportedNode, Status},
     topology::{NodeChange, Topology},
 };

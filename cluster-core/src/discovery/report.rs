@@ -43,6 +43,15 @@ pub(crate) struct Accepted {
     pub(crate) refused: usize,
 }
 
+/// Evidence that a node lives, other than its heartbeats.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Living {
+    /// Incarnation that answers the failure detector, or was up before the daemon restarted.
+    pub(crate) incarnation: Option<u64>,
+    /// Whether that evidence takes precedence over [unauthenticated](Node::with_unauthenticated) reports.
+    pub(crate) is_protected: bool,
+}
+
 /// How a list differs from the known nodes.
 #[derive(Debug, Default)]
 struct Difference {
@@ -63,12 +72,12 @@ struct Confirmation {
 }
 
 impl Topology {
-    /// Handles a report. `living` returns the start of a node that is known to live without its heartbeats.
+    /// Handles a report.
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
         local: Option<&NodeName>,
-        living: impl Fn(&NodeName) -> Option<u64>,
+        living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         let accepted = match report {
@@ -175,7 +184,7 @@ impl Topology {
         &mut self,
         changes: &Changes,
         local: Option<&NodeName>,
-        living: impl Fn(&NodeName) -> Option<u64>,
+        living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         if self.awaits_list {
@@ -198,13 +207,20 @@ impl Topology {
             self.confirm_local(&upserts.remove(position), index);
         }
         let mut accepted = Accepted::default();
-        for removal in &removals {
-            let name = removal.name();
+        for mut removal in removals {
+            let is_unauthenticated = removal.take_unauthenticated();
+            let (name, living) = (removal.name(), living(removal.name()));
             // The end of an earlier start changes nothing while a later one lives.
-            let is_earlier =
-                self.spec.has_heartbeats && removal.incarnation().is_some_and(|it| Some(it) < living(name));
+            let is_earlier = self.spec.has_heartbeats
+                && removal.incarnation().is_some_and(|it| Some(it) < living.incarnation);
             let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
-            if !is_present && !is_earlier && self.leave(name, left_parts) {
+            if is_present || is_earlier {
+                continue;
+            }
+            if is_unauthenticated && living.is_protected {
+                // A silent member is removed as soon as its daemon confirms that it has left.
+                accepted.changes.extend(self.silence(&removal, now));
+            } else if self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));
             }
         }
@@ -262,7 +278,7 @@ impl Topology {
             if known.dead_at.is_some() {
                 continue;
             }
-            known.ttl = node.take_ttl();
+            (known.ttl, known.is_unauthenticated) = (node.take_ttl(), node.take_unauthenticated());
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
             known.is_heartbeat = self.spec.has_heartbeats;

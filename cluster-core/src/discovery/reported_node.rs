@@ -26,6 +26,8 @@ pub(crate) struct ReportedNode {
     /// Whether the node has sent that report itself. After a change of the strategy, the reports of a topology
     /// can differ in this.
     pub(super) is_heartbeat: bool,
+    /// See [`Node::with_unauthenticated`].
+    pub(super) is_unauthenticated: bool,
     pub(super) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
@@ -99,6 +101,7 @@ impl ReportedNode {
     pub(super) fn new(mut node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
         let (since, reported_at, ttl) = (now.wall, now.instant, node.take_ttl());
         Self {
+            is_unauthenticated: node.take_unauthenticated(),
             node,
             is_heartbeat,
             since,
@@ -117,6 +120,10 @@ impl ReportedNode {
 
     pub(crate) fn is_heartbeat(&self) -> bool {
         self.is_heartbeat
+    }
+
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        self.is_unauthenticated
     }
 
     pub(crate) fn since(&self) -> SystemTime {

@@ -1,6 +1,6 @@
 //! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
 
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use imbl::OrdSet;
 
@@ -90,24 +90,28 @@ impl Membership {
         if !is_watched {
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
-        let heartbeats = self.reports(name).map(|(_, reported)| reported).filter(|it| it.is_heartbeat());
+        let heartbeats =
+            self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat());
         let has_heartbeats = heartbeats.clone().next().is_some();
         if !is_watched && !has_heartbeats {
             return Recovery::None;
         }
         let (incarnation, was_impaired) = (record.incarnation(), is_impaired(&record));
-        record.handle_timeout(now.instant);
         match observation {
             _ if !is_watched => record.unwatch(),
             Some(observation) => record.handle_observation(observation, now),
             None => {}
         }
+        if record.handle_timeout(now.instant) {
+            self.confirmations.push(name.clone());
+        }
         if !has_heartbeats {
             record.drop_heartbeats();
         }
-        let current = heartbeats.filter(|it| it.status() == Status::Confirmed).map(|it| it.node());
+        let current = heartbeats.filter(|it| it.status() == Status::Confirmed);
         // Of equal incarnations, the first topology by name takes precedence.
-        record.describe(current.min_by_key(|node| std::cmp::Reverse(node.incarnation())));
+        let newest = current.min_by_key(|it| Reverse((!record.overrules(it), it.node().incarnation())));
+        record.describe(newest);
         let recovery = match incarnation.zip(record.incarnation()) {
             Some((old, new)) if old != new => Recovery::Started,
             _ if was_impaired && !is_impaired(&record) => Recovery::Ready,

@@ -24,15 +24,19 @@ enum State {
     Off,
     /// An answer leads to `Answering`. After the `limit` or a long outage, it leads to `Off`.
     Unreachable { limit: Option<Instant> },
-    /// A loss leads to `Unreachable`, and the time `until` to `Off`.
+    /// A loss leads to `Unreachable`, and the time `until` to `Due`.
     Answering { until: Instant, limit: Instant },
+    /// A loss leads to `Unreachable`, and an answer to `Off`.
+    Due { limit: Instant },
 }
 
 impl Damping {
     /// Handles a member that answered, and is unreachable now.
     pub(super) fn handle_loss(&mut self, now: Instant) {
         self.state = match self.state {
-            State::Answering { limit, .. } => State::Unreachable { limit: Some(limit) },
+            State::Answering { limit, .. } | State::Due { limit } => {
+                State::Unreachable { limit: Some(limit) }
+            }
             _ if self.is_recent(now) => State::Unreachable { limit: None },
             _ => State::Off,
         };
@@ -40,7 +44,9 @@ impl Damping {
     }
 
     pub(super) fn handle_answer(&mut self, now: Instant) {
-        if let State::Unreachable { limit } = self.state {
+        if let State::Due { .. } = self.state {
+            self.state = State::Off;
+        } else if let State::Unreachable { limit } = self.state {
             let limit = limit.unwrap_or_else(|| later(now, DAMPED_MAX));
             let until = later(now, STABLE_AFTER).min(limit);
             let is_damped = self.is_recent(now) && now < until;
@@ -48,16 +54,21 @@ impl Damping {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
-        if self.poll_timeout().is_some_and(|until| until <= now) {
-            self.state = State::Off;
+    /// Returns whether the member needs a new answer from now on.
+    pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
+        match self.state {
+            State::Answering { until, limit } if until <= now => {
+                self.state = State::Due { limit };
+                true
+            }
+            _ => false,
         }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
             State::Answering { until, .. } => Some(until),
-            State::Off | State::Unreachable { .. } => None,
+            State::Off | State::Unreachable { .. } | State::Due { .. } => None,
         }
     }
 

@@ -43,6 +43,9 @@ impl Membership {
             failure_detector,
             failure_detector_address: None,
             answers_only_by_tcp: false,
+            daemon_version: None,
+            is_version_unsupported: false,
+            suspicion: None,
             disconnect: None,
             damped_until,
         })

@@ -64,9 +64,12 @@ impl Membership {
 
     /// Returns the addresses in a report. Those in the heartbeat of another start are not of the member.
     pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
-        let description = self.records.get(reported.node().name()).and_then(Record::description);
-        let is_other =
-            |it: &&Node| reported.is_heartbeat() && it.incarnation() != reported.node().incarnation();
+        let record = self.records.get(reported.node().name());
+        let (description, is_overruled) =
+            (record.and_then(Record::description), record.is_some_and(|it| it.overrules(reported)));
+        let is_other = |it: &&Node| {
+            is_overruled || (reported.is_heartbeat() && it.incarnation() != reported.node().incarnation())
+        };
         description.filter(is_other).unwrap_or_else(|| reported.node()).addresses()
     }
 

@@ -145,6 +145,7 @@ pub struct Membership {
     /// Attempts of connectors that were removed, so that the counters never decrease.
     dials: Dials,
     effects: Vec<Effect>,
+    confirmations: Vec<NodeName>,
     events: Vec<Event>,
 }
 
@@ -172,6 +173,7 @@ impl Membership {
             overview,
             dials: Dials::default(),
             effects: Vec::new(),
+            confirmations: Vec::new(),
             events: Vec::new(),
         };
         membership.save_terminating();
@@ -354,7 +356,8 @@ impl Membership {
         let Some(topology) = self.topologies.get_mut(name) else {
             return Err(ReportRefused::UnknownTopology(name.clone()));
         };
-        let living = |node: &NodeName| self.records.get(node)?.living(now.instant);
+        let living =
+            |node: &NodeName| self.records.get(node).map(|it| it.living(now.instant)).unwrap_or_default();
         let result = topology.handle_report(report, local, living, now).map(|accepted| {
             self.apply(name, accepted.changes, now);
             self.resume_attempts(now);
@@ -394,7 +397,15 @@ impl Membership {
     /// Handles the changes of nodes in a topology.
     fn apply(&mut self, topology: &TopologyName, changes: Vec<NodeChange>, now: Now) {
         for NodeChange { node, recovery, reason } in changes {
-            self.update(&node, recovery, &Cause::new(topology, reason), now);
+            let report = self.topologies.get(topology).and_then(|topology| topology.get(&node));
+            let is_overruled =
+                self.records.get(&node).zip(report).is_some_and(|(it, report)| it.overrules(report));
+            self.update(
+                &node,
+                if is_overruled { Recovery::None } else { recovery },
+                &Cause::new(topology, reason),
+                now,
+            );
         }
     }
 
@@ -503,6 +514,13 @@ impl Membership {
     #[must_use]
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
+    }
+
+    /// Returns the members whose flap damping has run out, and removes them. Each may have died since its last answer,
+    /// so it stays down until the next [`Observation::Alive`]. The failure detector has to ping it for that.
+    #[must_use]
+    pub fn take_confirmations(&mut self) -> Vec<NodeName> {
+        std::mem::take(&mut self.confirmations)
     }
 
     /// Returns the new events, in order and with consecutive revisions, and removes them.

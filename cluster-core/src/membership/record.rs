@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::{damping::Damping, evidence::Probe};
 use crate::{
+    discovery::{Living, ReportedNode},
     member::Member,
     node::{Node, Readiness},
     observation::{Liveness, Observation},
@@ -74,7 +75,13 @@ impl Record {
     /// The failure detector is the better carrier: it repairs lost changes, and finds the end of a start
     /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later start.
     /// Each carrier has already chosen between starts that overlap (rule 7).
-    pub(super) fn describe(&mut self, heartbeat: Option<&Node>) {
+    pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
+        // A later incarnation may be real, as after a rollback. So it counts as new when the answers have ended.
+        let is_held = |it: &&ReportedNode| {
+            self.overrules(it)
+                && self.answer.as_ref().is_none_or(|answer| it.node().incarnation() > answer.incarnation())
+        };
+        let heartbeat = heartbeat.filter(|it| !is_held(it)).map(ReportedNode::node);
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
         // Gossip reports a node in the list of a third one as not ready, until it has proof.
         let is_awaited = matches!(self.last, LastResult::None | LastResult::Answered);
@@ -187,9 +194,10 @@ impl Record {
         }
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
-        self.damping.handle_timeout(now);
+    /// Returns whether the member needs a new answer from now on.
+    pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         self.saved_until.take_if(|until| *until <= now);
+        self.damping.handle_timeout(now)
     }
 
     /// Returns when the damping of the member ends, or an earlier start replaces the saved one.
@@ -215,10 +223,22 @@ impl Record {
         !matches!(self.last, LastResult::None | LastResult::Unanswered)
     }
 
-    /// Returns the incarnation of the current start, if it lives without the heartbeats: it answers the failure
-    /// detector, or was up before the daemon restarted.
-    pub(super) fn living(&self, now: Instant) -> Option<u64> {
-        self.incarnation().filter(|_| self.answers() || self.saved_until.is_some_and(|until| now < until))
+    pub(super) fn living(&self, now: Instant) -> Living {
+        let lives = self.answers() || self.saved_until.is_some_and(|until| now < until);
+        Living {
+            incarnation: if lives { self.incarnation() } else { None },
+            is_protected: self.is_protected(),
+        }
+    }
+
+    /// Whether a report has no effect, because any machine could have sent it.
+    pub(super) fn overrules(&self, report: &ReportedNode) -> bool {
+        report.is_unauthenticated() && self.is_protected()
+    }
+
+    /// Whether the member answers, or its first probe after a restart of the daemon runs.
+    fn is_protected(&self) -> bool {
+        self.answer.as_ref().map_or(matches!(self.last, LastResult::Answered), |answer| !answer.has_left())
     }
 
     fn answers(&self) -> bool {

@@ -277,3 +277,28 @@ fn a_copy_of_an_initiation_receives_the_same_response() {
     });
     assert_eq!(first, second);
 }
+
+#[test]
+fn daemons_need_a_common_protocol_version_and_both_name_that_of_the_other() {
+    for (protocol_min, fits) in [(3, true), (4, false)] {
+        let later = Version { protocol_min, protocol_max: 5, program: Some("9.0.0".to_owned()) };
+        let mut pair = Pair::new();
+        pair.daemons[1] = sessions("shop", &["s"], 5).with_version(later.clone());
+        assert_eq!(pair.is_connected(), fits);
+        for (daemon, other) in [(0, &later), (1, &Version::current())] {
+            let (sessions, at) = (&pair.daemons[daemon], address(1 - daemon).address);
+            assert_eq!(sessions.version(at), fits.then_some(other));
+            assert_eq!(sessions.unsupported().next(), (!fits).then_some((at, other)));
+        }
+    }
+}
+
+#[test]
+fn a_handshake_may_have_further_fields() {
+    // {0: 7950, 9: "x", 1: {9: true, 0: 3, 1: 4}}
+    let payload = [0xa3, 0, 0x19, 0x1f, 0x0e, 9, 0x61, b'x', 1, 0xa3, 9, 0xf5, 0, 3, 1, 4];
+    let (mut pair, mut message) = (Pair::new(), [0; 100]);
+    let mut state = pair.daemons[0].handshake(1, &pair.daemons[0].keys[0], true).unwrap();
+    let bytes = state.write_message(&payload, &mut message).unwrap();
+    assert_eq!(pair.receive(1, &[&header(INITIATION, 1), &message[..bytes]].concat()), Ok(None));
+}

@@ -2,198 +2,252 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_core::Liveness;
 use cluster_datagram::Endpoint;
 
 use super::Detector;
 use crate::{
-    message::{Alert, Body, Deaths, Description, Message, NodeId, Requester},
-    peers::Peer,
-    probe::Probe,
+    budget::Priority,
+    message::{Ack, Alert, Body, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest, Target},
+    output::{Output, SuspicionEvent},
+    peer::{Peer, Subscription},
+    probe::{Probe, Purpose, ROUNDS},
 };
 
 /// Time after the last sign that UDP fails in which TCP is used too.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
 
 impl Detector {
-    /// Handles a message. Answers go to `from`, also for nodes that are not members, because member lists can
+    /// Handles a message. Replies go to `from`, also for nodes that are not members, because member lists can
     /// differ.
-    pub fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
-        let Message { sender, incarnation, digest, body } = message;
-        if sender == self.id || matches!(body, Body::Guard(_)) {
+    pub fn handle_message(&mut self, from: Endpoint, mut message: Message, now: Instant) {
+        let sender = message.sender;
+        let Some(body) = message.body.take() else { return };
+        if sender == self.id {
             return;
         }
-        if !matches!(body, Body::Watch { .. }) && !self.watchers.contains(from) {
-            (self.received_at, self.silent_rounds) = (now, 0);
-        }
-        // A node that cannot be reached still sends requests, and opens connections.
-        let is_inbound =
-            self.peers.get(sender).is_some_and(|it| it.route.is_inbound(from, self.options.port));
-        let is_proof = !is_inbound && !matches!(body, Body::Ping { .. } | Body::PingRequest { .. });
-        // A paused daemon answers many pings together, so only the first answer of a probe counts.
-        let is_answer = matches!(body, Body::Ack { .. }) && self.probes.contains_key(&sender);
-        // If the link to the predecessor is broken, the digest of a witness replaces its own.
-        let subject = match &body {
-            Body::IndirectAck { description, .. } => NodeId::of(description.node.name()),
-            _ => sender,
-        };
+        // A paused daemon answers many pings together, so only the first ack of a probe counts.
+        let is_answer = matches!(body, Body::Ack(_)) && self.probes.contains_key(&sender);
         match body {
-            Body::Ack { description, .. } if is_inbound => self.update_description(description),
-            body => self.handle_body(sender, from, body, now),
+            Body::Ping(ping) => self.handle_ping(from, &message, ping, now),
+            Body::Ack(ack) => match ack.ping.relay_to {
+                Some(requester) => self.send(vec![requester], Body::IndirectAck { ack, from }),
+                None => self.handle_ack(ack, from, None, now),
+            },
+            Body::IndirectAck { ack, from } => self.handle_ack(ack, from, Some(sender), now),
+            Body::PingRequest(request) => self.handle_request(from, request),
+            Body::Nack(nack) => self.handle_nack(sender, nack, now),
+            Body::Description(description) => {
+                if self.peers.get(description.id()).is_some_and(|peer| peer.accepts_news(&description)) {
+                    self.describe(description);
+                }
+            }
+            Body::Alerts(alerts) => {
+                let name =
+                    self.peers.get(sender).map_or_else(|| from.address.to_string(), |it| it.name.to_string());
+                for alert in alerts {
+                    self.handle_alert(&name, alert, now);
+                }
+            }
+            // A new daemon contacts its own members, at its own pace.
+            Body::Started(id)
+                if self.peers.get(id).is_some_and(|it| it.subscription != Subscription::None) => {}
+            Body::Started(id) | Body::Unobserved(id) => self.probe(id, now),
+            Body::Unsubscribe => {
+                self.subscribers.remove(from);
+                self.peers.set_subscription(sender, Subscription::None);
+                // The sender has dropped the subscription of the local daemon together with the member.
+                self.probe(sender, now);
+            }
+            Body::DeadPeersRequest => self.send_dead_peers(from),
+            Body::DeadPeers(ids) => self.handle_dead_peers(ids, now),
+            Body::Guard(_) => return,
         }
-        // An earlier start receives answers, and changes nothing.
-        let Some(peer) = self.peers.get_mut(sender).filter(|peer| !peer.supersedes(incarnation)) else {
-            return self.finish(now);
-        };
-        let is_candidate = peer.route.handle_message(from, is_answer, self.options.port);
-        if peer.route.lacks_udp() {
-            self.tcp_until = Some(now + TCP_PERIOD);
-        }
-        let is_current = peer.is_alive() && incarnation.is_none_or(|it| Some(it) == peer.incarnation);
-        if is_candidate || (!is_current && !is_inbound && !self.probes.contains_key(&sender)) {
-            self.ping(vec![from], None);
-        }
-        if !is_current {
-            self.start_probe(sender);
-        } else if is_proof {
-            self.handle_answer(sender, now);
-        }
-        if is_current && self.watched.is_some_and(|(watched, _)| watched == subject) {
-            self.received_digest = Some(digest);
-        }
+        self.handle_sender(from, &message, is_answer, now);
         self.finish(now);
     }
 
-    fn handle_body(&mut self, sender: NodeId, from: Endpoint, body: Body, now: Instant) {
-        match body {
-            Body::Ring | Body::Guard(_) => {}
-            Body::Ping { description, relay_to, deaths } => {
-                self.answer(from, relay_to, deaths, now);
-                if NodeId::of(description.node.name()) == sender {
-                    self.update_description(description);
-                }
+    /// Pings a sender that is not known as it describes itself, or that has a new address.
+    fn handle_sender(&mut self, from: Endpoint, header: &Message, is_answer: bool, now: Instant) {
+        let (id, port) = (header.sender, self.options.port);
+        // An earlier incarnation receives replies, and changes nothing.
+        if self.peers.get(id).is_none_or(|peer| peer.supersedes(header.incarnation)) {
+            return;
+        }
+        (self.received_at, self.silent_rounds) = (now, 0);
+        let is_candidate = self.peers.update(id, |peer| peer.route.handle_message(from, is_answer, port));
+        let Some(peer) = self.peers.get(id) else { return };
+        if peer.route.lacks_udp() {
+            self.tcp_until = Some(now + TCP_PERIOD);
+        }
+        let is_current = peer.is_alive() && !header.revision.is_news_for(peer.revision);
+        let is_elsewhere = peer.is_alive() && peer.route.address() != Some(from.address);
+        let needs_ping = match self.probes.get_mut(&id) {
+            _ if peer.route.is_inbound(from, port) => false,
+            _ if is_current => is_candidate == Some(true),
+            Some(probe) => {
+                probe.round > 0 && !std::mem::replace(&mut probe.has_extra_ping, true) || is_elsewhere
             }
-            Body::Watch { lease_seconds, deaths } => {
-                self.watchers.subscribe(from, lease_seconds, now);
-                self.answer(from, None, deaths, now);
+            None => is_elsewhere,
+        };
+        if needs_ping {
+            self.ping(vec![from], now);
+        }
+        if !is_current {
+            self.probe(id, now);
+        }
+    }
+
+    fn handle_ping(&mut self, from: Endpoint, header: &Message, ping: Ping, now: Instant) {
+        let peer = self.peers.get(header.sender).filter(|peer| !peer.supersedes(header.incarnation));
+        let (is_subscribed, is_alive) = (peer.is_some(), peer.is_some_and(Peer::is_alive));
+        if ping.relay_to.is_none() && header.sender != NodeId::ANONYMOUS {
+            if is_subscribed {
+                self.peers.set_subscription(header.sender, Subscription::Active);
             }
-            Body::Ack { description, relay_to, deaths } => {
-                if let Some(Requester { address: observer, epoch }) = relay_to {
-                    let body = Body::IndirectAck { description: description.clone(), address: from, epoch };
-                    self.send(vec![observer], body);
-                }
-                if self.peers.get(sender).is_some_and(|peer| peer.has_died_after(deaths)) {
-                    return;
-                }
-                // If an earlier incarnation answers a probe at the address of the later one, the later one has
-                // ended. A clock was set back then, or the incarnations of the node have no order.
-                let has_replaced = self.probes.contains_key(&sender)
-                    && !description.node.has_left()
-                    && self.peers.get(sender).is_some_and(|peer| peer.route.address() == Some(from.address));
-                if has_replaced || !self.peers.is_superseded(&description) {
-                    let has_failed = self.probes.get(&sender).is_some_and(Probe::is_suspicious);
-                    self.handle_description(description, from, has_failed, now);
-                }
+            if !is_alive {
+                self.subscribers.insert(from, now);
+            } else if self.local.observer == Some(header.sender) {
+                self.unobserved_intervals = 0;
             }
-            Body::IndirectAck { description, address, epoch } => {
-                let id = NodeId::of(description.node.name());
-                let is_fresh = self.peers.get(id).is_some_and(|peer| peer.epoch == epoch);
-                if is_fresh && !self.peers.is_superseded(&description) {
-                    self.peers.get_mut(id).into_iter().for_each(|peer| peer.witness = Some(sender));
-                    // The peer may not know the address of the local node either.
-                    if self.peers.get(id).is_some_and(|peer| !peer.is_alive()) {
-                        self.ping(vec![address], None);
-                    }
-                    self.handle_description(description, address, false, now);
-                }
+        }
+        let [digest, _] = self.digests();
+        self.send(
+            vec![from],
+            Body::Ack(Ack { ping, description: self.local.clone(), digest, is_subscribed }),
+        );
+    }
+
+    /// Handles an ack from an address, which a `witness` may have passed on. Only this function makes a peer alive.
+    fn handle_ack(&mut self, ack: Ack, from: Endpoint, witness: Option<NodeId>, now: Instant) {
+        let (id, timeout) = (ack.description.id(), self.round_time() * ROUNDS);
+        let Some(sent_at) = self.clock.sent_at(ack.ping.number, now) else { return };
+        let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_fresh(sent_at, timeout, now)) else {
+            return;
+        };
+        let (node, probe) = (&ack.description.node, self.probes.get(&id));
+        let probe = probe.filter(|probe| probe.began <= sent_at || !peer.is_alive());
+        // If an earlier incarnation answers a probe at the address of the later one, the later one has ended. A clock
+        // was set back then, or the incarnations of the node have no order.
+        let has_replaced = probe.is_some()
+            && witness.is_none()
+            && !node.has_left()
+            && peer.route.address() == Some(from.address);
+        if peer.supersedes(node.incarnation()) && !has_replaced {
+            return;
+        }
+        let is_in_doubt = !peer.is_alive()
+            || ack.description.revision.run != peer.revision.run
+            || (witness.is_none() && probe.is_some_and(Probe::is_suspicious));
+        let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
+        let mut further = Vec::from_iter(better.into_iter().map(Endpoint::udp));
+        // The peer may not know the address of the local node either.
+        further.extend((witness.is_some() && !peer.is_alive()).then_some(from));
+        let (was_unreachable, ends_probe) = (peer.is_unreachable(), probe.is_some());
+        (peer.answered_at, peer.witness) = (Some(sent_at), witness.or(peer.witness));
+        if ends_probe {
+            peer.add_round_trip(now.saturating_duration_since(sent_at), self.options.timeout);
+            self.budget.add_round_trip(now.saturating_duration_since(sent_at));
+            self.end_probe_by_ack(id);
+        }
+        if witness.is_none() {
+            self.subscribers.remove(from);
+            let subscription = if ack.is_subscribed { Subscription::Active } else { Subscription::None };
+            self.peers.set_subscription(id, subscription);
+        }
+        self.budget.remove(id);
+        self.ping(further, now);
+        self.describe(ack.description);
+        self.compare_digest(id, ack.digest);
+        if was_unreachable {
+            self.handle_return(now);
+        }
+    }
+
+    fn end_probe_by_ack(&mut self, id: NodeId) {
+        let (Some(probe), Some(peer)) = (self.probes.remove(&id), self.peers.get_mut(id)) else { return };
+        self.budget.refund();
+        peer.is_reconnected = false;
+        if probe.is_raised {
+            self.outputs.push_back(Output::Suspicion(
+                peer.name.clone(),
+                SuspicionEvent::Refuted,
+                probe.suspicion,
+            ));
+        }
+    }
+
+    /// Sets the description of a living peer.
+    fn describe(&mut self, description: Description) {
+        let id = description.id();
+        let Some(peer) = self.peers.get(id) else { return };
+        self.newcomers += usize::from(!peer.is_described());
+        let has_restarted = peer.is_described() && peer.revision.run != description.revision.run;
+        let [was_observer, is_observer] = [peer.observer, description.observer].map(|it| it == Some(self.id));
+        if let Some(Some((name, observation))) = self.peers.update(id, |peer| peer.describe(description)) {
+            self.outputs.push_back(Output::Observed(name, observation));
+        }
+        if has_restarted {
+            self.peers.forget_observer(id);
+        }
+        if was_observer && has_restarted {
+            self.send_news(Body::Started(id));
+        } else if is_observer && !was_observer {
+            self.send(self.subscribers.endpoints().collect(), Body::Started(id));
+        }
+    }
+
+    /// Acts as a witness.
+    fn handle_request(&mut self, from: Endpoint, request: PingRequest) {
+        let PingRequest { number, targets, transport } = request;
+        let (mut opinions, mut addresses) = (Vec::new(), Vec::new());
+        for Target { id, address } in targets {
+            let peer = self.peers.get(id);
+            opinions.push(Opinion { target: id, conclusion: peer.and_then(Peer::conclusion) });
+            let may_answer =
+                peer.is_some_and(Peer::is_alive) && !self.probes.get(&id).is_some_and(Probe::verifies_alert);
+            if may_answer || address.is_some() {
+                addresses.extend(peer.and_then(|peer| peer.route.address()).into_iter().chain(address));
             }
-            Body::PingRequest { target, address, transport, round, epoch } => {
-                let peer = self.peers.get(target);
-                let conclusion = peer.and_then(Peer::conclusion);
-                let known = peer.and_then(|peer| peer.route.address()).filter(|it| Some(*it) != address);
-                self.send(vec![from], Body::Nack { target, round, conclusion });
-                let to = known.into_iter().chain(address).map(|address| Endpoint { address, transport });
-                self.ping(to.collect(), Some(Requester { address: from, epoch }));
-            }
-            Body::Nack { target, round, conclusion } => {
-                let conclusion = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion, now));
-                if conclusion.is_some() && self.peers.unwatched().contains(&target) {
-                    self.start_probe(target);
-                }
-                if let Some(probe) = self.probes.get_mut(&target) {
-                    probe.handle_witness(round);
-                    if let Some(conclusion) = conclusion {
+        }
+        addresses.dedup();
+        self.send(vec![from], Body::Nack(Nack { number, opinions }));
+        let to = addresses.into_iter().map(|address| Endpoint { address, transport });
+        self.send(to.collect(), Body::Ping(Ping { number, relay_to: Some(from) }));
+    }
+
+    fn handle_nack(&mut self, witness: NodeId, nack: Nack, now: Instant) {
+        let Some(sent_at) = self.clock.sent_at(nack.number, now) else { return };
+        let round_trip = now.saturating_duration_since(sent_at);
+        let rounds = u32::try_from(round_trip.as_micros() / self.round_time().as_micros().max(1));
+        self.budget.add_round_trip(round_trip);
+        self.last_witness = Some(witness);
+        for Opinion { target, conclusion } in nack.opinions {
+            let news = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion, now));
+            match (self.probes.get_mut(&target), self.peers.get(witness)) {
+                (Some(probe), Some(witness)) if probe.began <= sent_at => {
+                    probe.handle_nack(sent_at, rounds.unwrap_or(u32::MAX));
+                    probe.add_witness(&witness.name, conclusion.map(|it| it.liveness));
+                    if let Some(conclusion) = news {
                         probe.handle_opinion(conclusion);
                     }
                 }
-            }
-            Body::Alerts(alerts) => alerts.into_iter().for_each(|alert| self.handle_alert(alert, now)),
-            Body::DeadPeers(ids) => self.handle_dead_peers(ids),
-        }
-    }
-
-    fn answer(&mut self, to: Endpoint, relay_to: Option<Requester>, deaths: Deaths, now: Instant) {
-        self.backlog.add_answer((to, relay_to), now);
-        self.send(vec![to], Body::Ack { description: self.local.clone(), relay_to, deaths });
-    }
-
-    fn handle_alert(&mut self, Alert { target, conclusion }: Alert, now: Instant) {
-        if self.peers.applies(target, conclusion, now) {
-            let is_new = !self.probes.contains_key(&target);
-            self.probes.entry(target).or_insert_with(Probe::new).handle_alert(conclusion);
-            if is_new {
-                self.send_pings(target);
+                _ if news.is_some() && self.peers.unwatched().contains(&target) => self.probe(target, now),
+                _ => {}
             }
         }
     }
 
-    /// Handles an answer from an address. The address so far `has_failed` if the answer follows a search.
-    fn handle_description(
-        &mut self,
-        description: Description,
-        from: Endpoint,
-        has_failed: bool,
-        now: Instant,
-    ) {
-        let id = NodeId::of(description.node.name());
-        let Some(peer) = self.peers.get_mut(id) else { return };
-        let is_in_doubt = has_failed
-            || !peer.is_alive()
-            || description.node.incarnation().is_some_and(|it| Some(it) != peer.incarnation);
-        let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
-        self.ping(better.into_iter().map(Endpoint::udp).collect(), None);
-        self.describe(description);
-        self.handle_answer(id, now);
-    }
-
-    /// Handles a description without an answer. Only an answer shows that another start lives.
-    fn update_description(&mut self, description: Description) {
-        let is_known = |peer: &Peer| peer.is_alive() && description.node.incarnation() == peer.incarnation;
-        if self.peers.get(NodeId::of(description.node.name())).is_some_and(is_known) {
-            self.describe(description);
+    fn handle_alert(&mut self, sender: &str, Alert { target, conclusion }: Alert, now: Instant) {
+        if !self.peers.applies(target, conclusion, now) {
+            return;
         }
-    }
-
-    /// Sets the description of a living node.
-    fn describe(&mut self, description: Description) {
-        let id = NodeId::of(description.node.name());
-        let is_current = |peer: &&mut Peer| !description.revision.is_before(peer.revision);
-        let Some(peer) = self.peers.get_mut(id).filter(is_current) else { return };
-        self.has_revival |= peer.is_dead();
-        let (version, observation) = (description.version(), peer.describe(description));
-        self.observe(id, Liveness::Alive, version, observation);
-    }
-
-    /// Ends the suspicion of a living peer.
-    fn handle_answer(&mut self, id: NodeId, now: Instant) {
-        self.probes.remove(&id);
-        self.unprobed.remove(id);
-        if let Some(peer) = self.peers.get_mut(id) {
-            (peer.answered_at, peer.is_reconnected) = (Some(now), false);
+        if let Some(probe) = self.probes.get_mut(&target).filter(|probe| probe.purpose != Purpose::Machine) {
+            return probe.handle_alert(sender, conclusion);
         }
-        self.sweep.iter_mut().for_each(|sweep| _ = sweep.awaited.remove(&id));
-        if self.watched.is_some_and(|(watched, _)| watched == id) {
-            self.watch(id, now);
-        }
+        let is_alive = self.peers.alive().contains(&target);
+        let mut probe =
+            Probe::new(if is_alive { Purpose::Check } else { Purpose::Contact(Priority::Expected) }, now);
+        probe.handle_alert(sender, conclusion);
+        self.start_probe(target, probe, now);
     }
 }

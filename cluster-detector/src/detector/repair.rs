@@ -1,84 +1,131 @@
-//! Finds what ring messages and alerts do not show: peers that answer again, and lost messages. Each step has a
+//! Finds what the regular pings and the news do not show: peers that answer again, and lost news. Each step has a
 //! constant number of messages.
 
-use std::collections::BTreeSet;
+use std::time::Instant;
 
 use cluster_core::Liveness;
 use cluster_datagram::Endpoint;
 
-use super::Detector;
+use super::{Detector, PROBE_INTERVAL};
 use crate::{
-    message::{ALERTS_MAX, Body, NodeId},
-    peers::{ConnectionAge, around},
+    digest::Digest,
+    message::{Body, ITEMS_MAX, NodeId, Target},
+    peer::{Peer, Subscription},
+    peers::around,
 };
 
-/// Round of a request outside of a probe. No probe reaches it, so the reply counts for none.
-const NO_ROUND: u32 = u32::MAX;
 /// Maximum number of probes that a list of dead peers starts. In a partial partition, neighbours never agree.
 const DISPUTED_PROBES_MAX: usize = 8;
+/// Number of peers in one step of a search, if they would not contact the local daemon. Otherwise, it is 1.
+const FOREIGN_PINGS_MAX: usize = 8;
+/// Number of dead peers that are pinged for each one that returns. So a partition heals in a few round trips.
+const PINGS_PER_RETURN: usize = 4;
+/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
+const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 
 impl Detector {
-    /// Probes a peer in which the digests differ, and pings peers that do not answer.
-    pub(super) fn repair(&mut self) {
-        let own = self.digest();
-        let other = self.received_digest.filter(|other| *other != own);
-        let disputed = other.and_then(|other| self.peers.ids().find(|id| own.differs_only_in(other, id.0)));
-        self.sweep_position = self.peers.next(self.sweep_position).unwrap_or(self.id);
-        let swept = self.peers.get(self.sweep_position);
-        let is_probed_in_turn = swept.is_some_and(|peer| !peer.is_dead() && peer.liveness().is_some());
-        let is_silent =
-            swept.is_some_and(|peer| peer.liveness() == Some(Liveness::Unanswered) || peer.route.lacks_udp());
-        // If the lists differ in several members, some may have no observer. They are probed in turn, as in
-        // SWIM.
-        if let Some(id) =
-            disputed.or_else(|| (other.is_some() && is_probed_in_turn).then_some(self.sweep_position))
+    pub(super) fn repair(&mut self, now: Instant) {
+        let count = if self.peers.ring().is_empty() { FOREIGN_PINGS_MAX } else { 1 };
+        if let Some((partner, digest)) = self.disagreement.take()
+            && !self.is_forming()
         {
-            self.start_probe(id);
+            self.find_difference(partner, digest, count, now);
         }
-        if other.is_some() && disputed.is_none() {
-            self.send_dead_peers();
+        let is_foreign = |id| {
+            self.peers.get(id).is_some_and(|it| it.is_described() && it.subscription == Subscription::None)
+        };
+        let mut silent = self.turns.foreign_dead.take_if(self.peers.dead(), FOREIGN_PINGS_MAX, is_foreign);
+        silent.extend(self.turns.dead.take_if(self.peers.dead(), count, |id| !is_foreign(id)));
+        silent.extend(self.turns.unanswered.take(self.peers.unanswered(), count));
+        self.ping_once(&silent, now);
+        // Such a peer is in no digest, so only a witness reveals a lost alert about it.
+        for id in self.turns.unwatched.take(self.peers.unwatched(), 1) {
+            self.requests.push(Target { id, address: None });
         }
-        let dead = next_in_turn(self.peers.dead(), self.dead_position);
-        self.dead_position = dead.unwrap_or(self.id);
-        self.test_port_of_unreachable(self.dead_position, ConnectionAge::New);
-        self.ping_once(&Vec::from_iter(dead.into_iter().chain(is_silent.then_some(self.sweep_position))));
     }
 
-    /// Sends some dead peers to the predecessor, which may have lost several alerts.
-    fn send_dead_peers(&mut self) {
-        let Some((predecessor, _)) = self.watched.filter(|_| !self.peers.dead().is_empty()) else { return };
-        let dead = around(self.peers.dead(), NodeId(self.random.u64(..))).take(ALERTS_MAX).collect();
-        self.send(self.peers.endpoints([&predecessor], self.transports()), Body::DeadPeers(dead));
+    /// Handles the digest in an ack. Only one observed peer counts, if possible the predecessor in the ring.
+    pub(super) fn compare_digest(&mut self, id: NodeId, digest: Digest) {
+        let rank = |id: &&NodeId| {
+            (
+                self.peers.get(**id).is_none_or(|it| it.observer != Some(self.id)),
+                !self.peers.ring().contains(id),
+            )
+        };
+        let partner = self.observed.iter().min_by_key(rank);
+        if partner == Some(&id) {
+            self.disagreement = (!self.digests().contains(&digest)).then_some((id, digest));
+        }
     }
 
-    /// Probes the living peers that are dead for the successor. A daemon with suspects waits for a later message,
-    /// because it may be overloaded.
-    pub(super) fn handle_dead_peers(&mut self, mut ids: Vec<NodeId>) {
+    /// Returns the digests of an equal list that has the local node, and of one that lacks it.
+    pub(super) fn digests(&self) -> [Digest; 2] {
+        let mut with_local = self.peers.digest();
+        with_local.replace(self.id.0, 0, self.version);
+        [with_local, self.peers.digest()]
+    }
+
+    /// Probes the peer in which two digests differ. If there are several, all peers take turns, as in SWIM.
+    fn find_difference(&mut self, partner: NodeId, other: Digest, count: usize, now: Instant) {
+        let own = self.digests();
+        if own.contains(&other) {
+            return;
+        }
+        let disputed = self.peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(other, id.0)));
+        if let Some(id) = disputed {
+            return self.probe(id, now);
+        }
+        for id in self.turns.alive.take(self.peers.alive(), count) {
+            self.probe(id, now);
+        }
+        self.send(self.peers.endpoints([&partner], self.transports()), Body::DeadPeersRequest);
+    }
+
+    /// Sends some dead peers to a daemon that may have lost several alerts.
+    pub(super) fn send_dead_peers(&mut self, to: Endpoint) {
+        let dead = Vec::from_iter(around(self.peers.dead(), NodeId(self.random.u64(..))).take(ITEMS_MAX));
+        if !dead.is_empty() {
+            self.send(vec![to], Body::DeadPeers(dead));
+        }
+    }
+
+    /// Probes the living peers that are dead for another daemon.
+    pub(super) fn handle_dead_peers(&mut self, mut ids: Vec<NodeId>, now: Instant) {
         let is_alive = |id: &NodeId| self.peers.alive().contains(id);
-        if !self.probes.keys().any(is_alive) {
-            ids.retain(is_alive);
-            for id in ids.into_iter().take(DISPUTED_PROBES_MAX) {
-                self.start_probe(id);
+        let running = self.probes.keys().filter(|id| is_alive(id) && !self.observed.contains(id)).count();
+        ids.retain(is_alive);
+        for id in ids.into_iter().take(DISPUTED_PROBES_MAX.saturating_sub(running)) {
+            self.probe(id, now);
+        }
+    }
+
+    /// Handles the return of an unreachable peer. A partition may have healed.
+    pub(super) fn handle_return(&mut self, now: Instant) {
+        let is_due = |peer: &Peer| peer.is_unreachable() && peer.pinged_at + PROBE_INTERVAL / 2 <= now;
+        let is_due = |id| self.peers.get(id).is_some_and(is_due);
+        let further = self.turns.dead.take_if(self.peers.dead(), PINGS_PER_RETURN, is_due);
+        self.ping_once(&further, now);
+    }
+
+    fn ping_once(&mut self, ids: &[NodeId], now: Instant) {
+        let (has_udp_failed, is_chosen) = (self.uses_tcp(), self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0);
+        let mut destinations = Vec::new();
+        for id in ids {
+            let Some(peer) = self.peers.get_mut(*id) else { continue };
+            peer.pinged_at = now;
+            // Each connection stays in the listen queue of a frozen daemon. With a full queue, its machine looks dead.
+            let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
+                is_chosen && (has_udp_failed || peer.route.lacks_udp())
+            } else {
+                is_chosen || has_udp_failed
+            };
+            let search = peer.route.next_search();
+            let addresses = peer.route.destinations(self.options.port, search);
+            destinations.extend(addresses.iter().copied().map(Endpoint::udp));
+            if uses_tcp {
+                destinations.extend(addresses.first().copied().map(Endpoint::tcp));
             }
         }
+        self.ping(destinations, now);
     }
-
-    /// Asks a witness about the next unwatched peer. Such a peer is in no digest after its death, so nothing else
-    /// reveals a lost alert about it.
-    pub(super) fn ask_about_unwatched(&mut self) {
-        let Some(target) = next_in_turn(self.peers.unwatched(), self.unwatched_position) else { return };
-        self.unwatched_position = target;
-        let epoch = self.peers.get(target).map(|peer| peer.epoch).unwrap_or_default();
-        let witnesses = self.peers.witnesses(target, |id| self.probes.contains_key(id), &mut self.random);
-        for &transport in self.transports() {
-            let to = witnesses.first().map(|&address| Endpoint { address, transport });
-            let request = Body::PingRequest { target, address: None, transport, round: NO_ROUND, epoch };
-            self.send(to.into_iter().collect(), request);
-        }
-    }
-}
-
-/// Returns the id that follows `last` in a round robin.
-fn next_in_turn(ids: &BTreeSet<NodeId>, last: NodeId) -> Option<NodeId> {
-    around(ids, last).next().or_else(|| ids.first().copied())
 }

@@ -1,77 +1,95 @@
 //! Chooses the addresses and the transports of the messages of the detector.
 
+use std::{collections::BTreeMap, time::Instant};
+
 use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{ALERTS_MAX, Body, Deaths, Message, NodeId, Requester},
+    message::{Body, ITEMS_MAX, Message, NodeId, Ping, PingRequest, Target},
     output::Output,
-    route::Search,
+    peer::Subscription,
+    peers::WITNESSES,
+    probe::Probe,
 };
 
-/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
-const SILENT_PINGS_PER_TCP_PING: u8 = 8;
-
 impl Detector {
-    pub(super) fn ping_once(&mut self, ids: &[NodeId]) {
-        let uses_tcp = self.uses_tcp() || self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
-        let mut destinations = Vec::new();
-        for peer in ids.iter().filter_map(|id| self.peers.get(*id)) {
-            let addresses = peer.route.destinations(self.options.port, Search::Addresses);
-            let by_tcp = addresses.first().copied().filter(|_| uses_tcp).map(Endpoint::tcp);
-            destinations.extend(addresses.into_iter().map(Endpoint::udp).chain(by_tcp));
-        }
-        self.ping(destinations, None);
-    }
-
-    pub(super) fn ping(&mut self, to: Vec<Endpoint>, relay_to: Option<Requester>) {
-        let body = match (&self.sweep, relay_to) {
-            (Some(_), None) => self.watch_request(),
-            _ => Body::Ping { description: self.local.clone(), relay_to, deaths: self.peers.deaths() },
-        };
-        self.send(to, body);
+    pub(super) fn ping(&mut self, to: Vec<Endpoint>, now: Instant) {
+        self.send(to, Body::Ping(Ping { number: self.clock.number(now), relay_to: None }));
     }
 
     pub(crate) fn transports(&self) -> &'static [Transport] {
         if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
     }
 
-    /// Sends the first copy of a new description.
-    pub(super) fn broadcast_description(&mut self) {
-        self.broadcasts.add_description();
-        self.send_description_copy();
+    /// Sends the requests for indirect pings. They share witnesses and datagrams, because many nodes can die together.
+    pub(super) fn send_requests(&mut self, now: Instant) {
+        if self.requests.is_empty() {
+            return;
+        }
+        let is_suspect = |id: &NodeId| self.probes.get(id).is_some_and(Probe::is_suspicious);
+        let candidates = self.peers.witnesses(is_suspect, &mut self.random);
+        let mut requests: BTreeMap<NodeId, Vec<Target>> = BTreeMap::new();
+        for target in std::mem::take(&mut self.requests) {
+            let mut witnesses = Vec::from_iter(self.peers.get(target.id).and_then(|peer| peer.witness));
+            witnesses.extend(&candidates);
+            witnesses.retain(|id| *id != target.id && self.peers.alive().contains(id));
+            witnesses.dedup();
+            let probe = self.probes.get_mut(&target.id);
+            witnesses.truncate(if probe.is_some() { WITNESSES } else { 1 });
+            if let Some(probe) = probe {
+                // Most of the random witnesses may be dead too.
+                if probe.misses_nacks() {
+                    witnesses
+                        .extend(self.last_witness.filter(|id| *id != target.id && !witnesses.contains(id)));
+                }
+                probe.requested += 1;
+            }
+            for witness in witnesses {
+                requests.entry(witness).or_default().push(target);
+            }
+        }
+        let number = self.clock.number(now);
+        for (witness, targets) in requests {
+            for to in self.peers.endpoints([&witness], self.transports()) {
+                for targets in targets.chunks(ITEMS_MAX) {
+                    let request = PingRequest { number, targets: targets.to_vec(), transport: to.transport };
+                    self.send(vec![to], Body::PingRequest(request));
+                }
+            }
+        }
     }
 
     /// Sends the copies of one round. The alerts share their messages: after a partition, a message for each pair of
     /// members would keep a slow daemon from answering.
     pub(super) fn send_broadcasts(&mut self) {
         self.send_description_copy();
-        for alerts in self.broadcasts.take_alerts().chunks(ALERTS_MAX) {
-            self.send_to_all(Body::Alerts(alerts.to_vec()));
+        for alerts in self.broadcasts.take_alerts().chunks(ITEMS_MAX) {
+            self.send_news(Body::Alerts(alerts.to_vec()));
         }
     }
 
-    fn send_description_copy(&mut self) {
+    pub(super) fn send_description_copy(&mut self) {
         if self.broadcasts.take_description() {
-            self.send_to_all(Body::Ack {
-                description: self.local.clone(),
-                relay_to: None,
-                deaths: Deaths::ALL,
-            });
+            self.send_news(Body::Description(self.local.clone()));
         }
     }
 
-    /// Sends a message to all living peers and watchers.
-    fn send_to_all(&mut self, body: Body) {
-        let mut destinations = self.peers.endpoints(self.peers.alive(), self.transports());
-        destinations.extend(self.watchers.endpoints());
+    /// Sends a message to all daemons that list the local node.
+    pub(super) fn send_news(&mut self, body: Body) {
+        let is_subscribed =
+            |id: &&NodeId| self.peers.get(**id).is_some_and(|it| it.subscription != Subscription::None);
+        let mut destinations =
+            self.peers.endpoints(self.peers.alive().iter().filter(is_subscribed), self.transports());
+        destinations.extend(self.subscribers.endpoints());
         self.send(destinations, body);
     }
 
     pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
         if !to.is_empty() {
-            let (incarnation, digest) = (self.local.node.incarnation(), self.digest());
-            self.outputs.push_back(Output::Send(to, Message { sender: self.id, incarnation, digest, body }));
+            let (incarnation, revision) = (self.local.node.incarnation(), self.local.revision);
+            let message = Message { sender: self.id, incarnation, revision, body: Some(body) };
+            self.outputs.push_back(Output::Send(to, message));
         }
     }
 }

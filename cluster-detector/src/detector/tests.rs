@@ -2,10 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use cluster_core::Node;
+use cluster_core::{Liveness, Node};
+use cluster_datagram::Endpoint;
 
 use super::*;
-use crate::message::{ALERTS_MAX, Epoch, Message, Requester};
+use crate::message::{Ack, Alert, Conclusion, ITEMS_MAX, Message, Ping, Revision};
 
 fn describe(number: u32) -> Description {
     Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false)
@@ -19,8 +20,14 @@ fn address(number: u32) -> SocketAddr {
     (Ipv4Addr::from(0x0a00_0000 + number), 7950).into()
 }
 
+fn ack(detector: &Detector, from: u32, sent_at: Instant) -> Ack {
+    let ping = Ping { number: detector.clock.number(sent_at), relay_to: None };
+    Ack { ping, description: describe(from), digest: detector.digests()[0], is_subscribed: true }
+}
+
 fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {
-    let message = Message { sender: id(from), incarnation: None, digest: detector.digest(), body };
+    let message =
+        Message { sender: id(from), incarnation: None, revision: Revision::default(), body: Some(body) };
     detector.handle_message(Endpoint::udp(address(from)), message, now);
 }
 
@@ -32,12 +39,8 @@ fn cluster(size: u32) -> (Detector, Instant) {
     let mut detector = Detector::new(options, describe(0), now);
     for number in 1..size {
         detector.set_member(describe(number).node.name(), Location::at(address(number).ip()), true, now);
-        receive(
-            &mut detector,
-            number,
-            Body::Ack { description: describe(number), relay_to: None, deaths: Deaths::NONE },
-            now,
-        );
+        let ack = ack(&detector, number, now);
+        receive(&mut detector, number, Body::Ack(ack), now);
     }
     detector.outputs.clear();
     (detector, now)
@@ -49,7 +52,7 @@ fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
     let (mut detector, now) = cluster(500);
     let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: None };
     let alerts = Vec::from_iter((2..500).map(|number| Alert { target: id(number), conclusion }));
-    for alerts in alerts.chunks(ALERTS_MAX) {
+    for alerts in alerts.chunks(ITEMS_MAX) {
         receive(&mut detector, 1, Body::Alerts(alerts.to_vec()), now);
     }
 
@@ -60,7 +63,7 @@ fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
 #[test]
 fn repeated_lists_of_dead_peers_start_few_probes() {
     let (mut detector, now) = cluster(500);
-    for ids in Vec::from_iter((2..500).map(id)).chunks(ALERTS_MAX) {
+    for ids in Vec::from_iter((2..500).map(id)).chunks(ITEMS_MAX) {
         receive(&mut detector, 1, Body::DeadPeers(ids.to_vec()), now);
     }
     assert!((1..=10).contains(&detector.probes.len()), "{}", detector.probes.len());
@@ -75,76 +78,58 @@ fn an_endless_flood_does_not_hide_a_death() {
     assert!(!detector.is_alive(describe(1).node.name()));
 }
 
-/// Returns the times of the answers to one ping of a node that is no member. A backlog of a minute follows the ping.
-fn answers_in_backlog(reads_messages: bool) -> Vec<Duration> {
-    let (mut detector, began) = cluster(2);
-    receive(
-        &mut detector,
-        2,
-        Body::Ping { description: describe(2), relay_to: None, deaths: Deaths::NONE },
-        began,
-    );
-    let mut times = Vec::new();
-    for time in (0..600).map(|batch| batch * Duration::from_millis(100)) {
-        if reads_messages {
-            receive(&mut detector, 1, Body::Ring, began + time);
-        }
-        detector.handle_backlog(64, began + time);
-        while let Some(output) = detector.poll_output() {
-            if matches!(output, Output::Send(to, _) if to == [Endpoint::udp(address(2))]) {
-                times.push(time);
-            }
-        }
-    }
-    times
-}
-
 #[test]
-fn a_daemon_with_a_backlog_repeats_an_answer_twice_in_each_grace_period_for_a_limited_time() {
-    let times = answers_in_backlog(true);
-    assert!(times.windows(2).all(|pair| pair[1] <= pair[0] + GRACE_PERIOD / 2), "{times:?}");
-    assert!((10..30).contains(&times.last().unwrap().as_secs()), "{times:?}");
-}
-
-/// Such a daemon only sends, and must be reported.
-#[test]
-fn a_daemon_that_reads_only_foreign_datagrams_repeats_no_answer() {
-    assert_eq!(answers_in_backlog(false), [Duration::ZERO]);
-}
-
-#[test]
-fn a_repeated_answer_does_not_revive_a_node_at_an_observer_or_at_a_witness() {
-    for relay_to in [None, Some(Requester { address: Endpoint::udp(address(2)), epoch: Epoch(0) })] {
-        let (mut other, began) = cluster(2);
-        other.peers.set_liveness(id(1), Liveness::Unreachable, 0);
-        let mut slow = Detector::new(other.options, describe(1), began);
-        receive(
-            &mut slow,
-            0,
-            Body::Ping { description: describe(0), relay_to, deaths: other.peers.deaths() },
-            began,
-        );
-        slow.outputs.clear();
-        let later = began + GRACE_PERIOD / 2;
-        for now in [began, later] {
-            receive(&mut slow, 3, Body::Ring, now);
-            slow.handle_backlog(64, now);
+fn only_the_ack_of_a_recent_ping_after_the_death_revives_a_node() {
+    // The node is found dead after 1,000 ms. The last number is not that of any ping.
+    for (sent, received, revives) in
+        [(900, 1_100, false), (1_100, 3_000, false), (1_100, 1_200, true), (9_000, 1_200, false)]
+    {
+        for is_indirect in [false, true] {
+            let (mut detector, began) = cluster(3);
+            let at = |milliseconds| began + Duration::from_millis(milliseconds);
+            detector.conclude(
+                id(1),
+                Conclusion { liveness: Liveness::Unreachable, incarnation: None },
+                at(1_000),
+            );
+            let (ack, from) = (ack(&detector, 1, at(sent)), Endpoint::udp(address(1)));
+            let (sender, body) =
+                if is_indirect { (2, Body::IndirectAck { ack, from }) } else { (1, Body::Ack(ack)) };
+            receive(&mut detector, sender, body, at(received));
+            assert_eq!(detector.is_alive(describe(1).node.name()), revives, "{sent}, {received}");
         }
-
-        let Some(Output::Send(_, repetition)) = slow.poll_output() else { panic!("no repetition") };
-        other.handle_message(Endpoint::udp(address(1)), repetition, later);
-        assert!(!other.is_alive(slow.name()));
     }
 }
 
-/// The last witness may lack the news about a later start.
 #[test]
-fn the_witnesses_of_a_dead_peer_change() {
-    let (mut detector, now) = cluster(10);
-    let (address, epoch) = (Endpoint::udp(address(1)), detector.peers.get(id(1)).unwrap().epoch);
-    receive(&mut detector, 2, Body::IndirectAck { description: describe(1), address, epoch }, now);
-    detector.peers.set_liveness(id(1), Liveness::Unreachable, 0);
+fn a_machine_that_is_restored_from_a_snapshot_returns_with_its_earlier_description() {
+    let (mut detector, now) = cluster(2);
+    let mut later = describe(1);
+    later.revision.advance();
+    receive(&mut detector, 1, Body::Description(later), now);
+    detector.conclude(id(1), Conclusion { liveness: Liveness::Unreachable, incarnation: None }, now);
+    let ack = ack(&detector, 1, now);
+    receive(&mut detector, 1, Body::Ack(ack), now);
+    assert!(detector.is_alive(describe(1).node.name()));
+}
 
-    let mut first_witness = || detector.peers.witnesses(id(1), |_| false, &mut detector.random)[0];
-    assert!((0..20).any(|_| first_witness() != first_witness()));
+/// Returns the number of pings in a second without any ack, after the last acks had this round trip.
+fn unanswered_pings(size: u32, round_trip: Duration) -> usize {
+    let (mut detector, began) = cluster(size);
+    (1..size).for_each(|number| detector.probe(id(number), began));
+    for number in 1..=4 {
+        let ack = ack(&detector, number, began);
+        receive(&mut detector, number, Body::Ack(ack), began + round_trip);
+    }
+    detector.outputs.clear();
+    (0..100).for_each(|step| detector.handle_timeout(began + round_trip + step * Duration::from_millis(10)));
+    let is_ping = |it: &&Output| matches!(it, Output::Send(_, Message { body: Some(Body::Ping(_)), .. }));
+    detector.outputs.iter().filter(is_ping).count()
+}
+
+#[test]
+fn unanswered_pings_do_not_grow_with_the_cluster_and_become_fewer_if_all_acks_are_late() {
+    let usual = unanswered_pings(200, Duration::ZERO);
+    assert!(unanswered_pings(1_000, Duration::ZERO) <= usual);
+    assert!(unanswered_pings(200, Duration::from_secs(2)) <= usual / 4);
 }

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{
     message::{Clearance, NodeId},
-    peers::{Peer, Peers},
+    peer::Peer,
+    peers::Peers,
 };
 
 /// Time after which a node is dialled in any case. By then, Erlang's default tick has ended each dead

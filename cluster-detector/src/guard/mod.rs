@@ -29,9 +29,9 @@ use cluster_datagram::Endpoint;
 use self::{gate::Gate, poll::Poll, vote::Vote};
 pub use self::{output::GuardOutput, poll::ConnectionTest};
 use crate::{
-    detector::{Detector, RING_INTERVAL},
+    detector::{Detector, PROBE_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
-    peers::ConnectionAge,
+    peer::ConnectionAge,
 };
 
 /// Copies of each message. They are sent together, because a late copy would describe an earlier state.
@@ -127,7 +127,7 @@ impl Guard {
 
     /// Handles a message. Pass it to the detector too.
     pub fn handle_message(&mut self, detector: &Detector, from: Endpoint, message: &Message, now: Instant) {
-        let (sender, Body::Guard(body)) = (message.sender, &message.body) else { return };
+        let (sender, Some(Body::Guard(body))) = (message.sender, &message.body) else { return };
         match *body {
             _ if sender == detector.id => {}
             GuardMessage::Request { poll, is_vote } => {
@@ -269,7 +269,7 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
 fn is_cut_off(detector: &Detector, now: Instant) -> bool {
     let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);
     let peers = detector.peers.alive().len() + detector.peers.dead().len();
-    peers > 1 && silence >= RING_INTERVAL + detector.options.timeout
+    peers > 1 && silence >= PROBE_INTERVAL + detector.options.timeout
 }
 
 /// Returns the time limit of a poll: a round trip, a running test, and the own test.

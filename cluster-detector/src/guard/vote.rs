@@ -21,7 +21,8 @@ use super::{
 use crate::{
     detector::Detector,
     message::{Group, NodeId},
-    peers::{Peer, Peers},
+    peer::Peer,
+    peers::Peers,
 };
 
 const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, let each topology report all of them, and start other nodes as hidden";

@@ -10,7 +10,7 @@ use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
     Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
-    ReportDetails,
+    ReportDetails, Suspicion,
 };
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     clock,
-    controller::{ISOLATED_HELP, ONLY_TCP_HELP},
+    controller::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP},
     host::HostHandle,
 };
 
@@ -197,21 +197,7 @@ pub(super) fn print(
             }
         }
     }
-    if let Some(liveness) = known.failure_detector {
-        let address = known.failure_detector_address.map(|address| format!(" at {address}"));
-        writeln!(out, "\nfailure detector\n  {liveness}{}", address.unwrap_or_default())?;
-        if known.answers_only_by_tcp {
-            writeln!(out, "    it answers only by TCP: {ONLY_TCP_HELP}")?;
-        }
-        if let Some(wait) = known.damped_until.and_then(|at| until(at, now)) {
-            writeln!(out, "    it was unreachable repeatedly; if it keeps answering, it is up in {wait}")?;
-        }
-        if let Some(reason) = liveness.reason() {
-            writeln!(out, "    {reason}")?;
-            reason.help().map_or(Ok(()), |help| writeln!(out, "    Suggested fix: {help}"))?;
-        }
-        known.disconnect.as_ref().map_or(Ok(()), |text| writeln!(out, "    {}", plain(text)))?;
-    }
+    print_failure_detector(out, known, now)?;
     if !known.reported_by.is_empty() {
         writeln!(out, "\nreported by")?;
     }
@@ -223,6 +209,32 @@ pub(super) fn print(
     }
     for connection in &known.connections {
         print_connection(out, connection, now, colour)?;
+    }
+    Ok(())
+}
+
+fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemTime) -> io::Result<()> {
+    let Some(liveness) = known.failure_detector else { return Ok(()) };
+    let address = known.failure_detector_address.map(|address| format!(" at {address}"));
+    writeln!(out, "\nfailure detector\n  {liveness}{}", address.unwrap_or_default())?;
+    if known.answers_only_by_tcp {
+        writeln!(out, "    it answers only by TCP: {ONLY_TCP_HELP}")?;
+    }
+    if let Some(wait) = known.damped_until.and_then(|at| until(at, now)) {
+        writeln!(out, "    it was unreachable repeatedly; if it keeps answering, it is up in {wait}")?;
+    }
+    if let Some(version) = &known.daemon_version {
+        writeln!(out, "    version of its daemon: {}", plain(version))?;
+    }
+    if known.is_version_unsupported {
+        writeln!(out, "    that version is not supported")?;
+        writeln!(out, "    Suggested fix: {UNSUPPORTED_HELP}")?;
+    } else if let Some(reason) = liveness.reason() {
+        writeln!(out, "    {reason}")?;
+        reason.help().map_or(Ok(()), |help| writeln!(out, "    Suggested fix: {help}"))?;
+    }
+    for sentence in known.suspicion.iter().flat_map(Suspicion::sentences).chain(known.disconnect.clone()) {
+        writeln!(out, "    {}", plain(&sentence))?;
     }
     Ok(())
 }

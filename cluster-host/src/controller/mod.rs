@@ -40,7 +40,7 @@ use cluster_sdk::{LocalNode, LocalReport, StopReason};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
-pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNWATCHED_HELP, test_paths};
+pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
 use self::{
     check::{Checker, passes_last_check},
     diff::{ActiveState, RestartRequired},
@@ -534,7 +534,11 @@ impl Controller {
         for event in &events {
             event_log::log_event(event, &snapshot);
         }
-        self.detector.iter_mut().for_each(|detector| detector.follow(&events, &snapshot, &self.membership));
+        let confirmations = self.membership.take_confirmations();
+        if let Some(detector) = &mut self.detector {
+            detector.follow(&events, &snapshot, &self.membership);
+            detector.confirm(&confirmations);
+        }
         match (std::mem::replace(&mut self.is_isolated, snapshot.is_isolated), snapshot.is_isolated) {
             (false, true) => info!(help = ISOLATED_HELP, "daemon isolated"),
             (true, false) => info!("daemon no longer isolated"),

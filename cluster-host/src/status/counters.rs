@@ -11,6 +11,7 @@ use std::{
 };
 
 use cluster_core::{Event, EventKind, membership::Dials};
+use cluster_detector::SuspicionEvent;
 use cluster_plugin::PluginRegistry;
 
 /// Maximum number of connectors with a counter of their own. Reloads can add any number of names.
@@ -28,8 +29,17 @@ pub(crate) const EVENT_KINDS: [EventKind; 7] = [
 ];
 
 /// Labels of [`DatagramResult`], in its order.
-const DATAGRAM_RESULTS: [&str; 7] =
-    ["sent", "unsent", "accepted", "handshake", "unreadable", "duplicate", "unknown_session"];
+const DATAGRAM_RESULTS: [&str; 9] = [
+    "sent",
+    "unsent",
+    "accepted",
+    "handshake",
+    "unreadable",
+    "duplicate",
+    "unknown_session",
+    "unknown_message",
+    "unsupported_version",
+];
 
 /// The result of sending or receiving a datagram of the failure detector.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +51,8 @@ pub(crate) enum DatagramResult {
     Unreadable,
     Duplicate,
     UnknownSession,
+    UnknownMessage,
+    UnsupportedVersion,
 }
 
 /// Labels of [`QueryResult`], in its order.
@@ -65,6 +77,7 @@ pub struct Counters {
     pub(crate) cluster: String,
     events: [AtomicU64; EVENT_KINDS.len()],
     datagrams: [AtomicU64; DATAGRAM_RESULTS.len()],
+    suspicions: [AtomicU64; SuspicionEvent::ALL.len()],
     queries: [AtomicU64; QUERY_RESULTS.len()],
     /// Number of host names of members that the DNS interface cannot resolve.
     pub(crate) unresolved_hosts: AtomicU64,
@@ -100,6 +113,7 @@ impl Counters {
             cluster: cluster.to_owned(),
             events: array::from_fn(|_| AtomicU64::new(0)),
             datagrams: array::from_fn(|_| AtomicU64::new(0)),
+            suspicions: array::from_fn(|_| AtomicU64::new(0)),
             queries: array::from_fn(|_| AtomicU64::new(0)),
             unresolved_hosts: AtomicU64::new(0),
             connected: AtomicU64::new(0),
@@ -146,6 +160,17 @@ impl Counters {
 
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = (&'static str, u64)> {
         DATAGRAM_RESULTS.into_iter().zip(self.datagrams.iter().map(|count| count.load(Relaxed)))
+    }
+
+    /// Counts a step of a suspicion.
+    pub(crate) fn suspicion(&self, event: SuspicionEvent) {
+        if let Some(count) = self.suspicions.get(event as usize) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn suspicions(&self) -> impl Iterator<Item = (SuspicionEvent, u64)> {
+        SuspicionEvent::ALL.into_iter().zip(self.suspicions.iter().map(|count| count.load(Relaxed)))
     }
 
     /// Counts a DNS query.

@@ -5,7 +5,7 @@
 //! *former* addresses, and a datagram to each one waits for ARP. So they receive the heartbeats in turn.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddrV4,
     time::{Duration, Instant},
 };
@@ -22,6 +22,8 @@ pub(super) struct Destinations {
     addresses: BTreeMap<SocketAddrV4, Instant>,
     /// Former address that has received the last heartbeat.
     last_former: Option<SocketAddrV4>,
+    /// Addresses that wait for their first heartbeat, and whether the groups receive it too.
+    introductions: (BTreeSet<SocketAddrV4>, bool),
 }
 
 impl Destinations {
@@ -29,6 +31,20 @@ impl Destinations {
     pub(super) fn learn(&mut self, address: SocketAddrV4, timeout: Duration, now: Instant) -> bool {
         let has_room = self.addresses.len() < PEERS_MAX || self.addresses.contains_key(&address);
         has_room && self.addresses.insert(address, now + timeout).is_none_or(|until| until <= now)
+    }
+
+    /// Requests one heartbeat for a daemon that may not know the local node. A heartbeat to all for each new node would
+    /// make the cost of a join grow with the square of the cluster.
+    pub(super) fn introduce(&mut self, address: SocketAddrV4, has_groups: bool) {
+        if self.introductions.0.len() < PEERS_MAX {
+            self.introductions.0.insert(address);
+            self.introductions.1 |= has_groups;
+        }
+    }
+
+    pub(super) fn take_introductions(&mut self) -> Option<(Vec<SocketAddrV4>, bool)> {
+        let (addresses, has_groups) = std::mem::take(&mut self.introductions);
+        (!addresses.is_empty()).then(|| (Vec::from_iter(addresses), has_groups))
     }
 
     /// Makes an address a former one, because its node has left.

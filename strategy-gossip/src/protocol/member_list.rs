@@ -9,7 +9,7 @@ use std::{
 use cluster_sdk::NodeName;
 
 use super::{
-    Protocol,
+    Protocol, Recipients,
     fetch::{FETCH_INTERVAL_MAX, FETCH_INTERVAL_MIN, Fetch},
     watcher::is_watcher,
 };
@@ -27,20 +27,20 @@ const PAGES_PER_SECOND_MAX: u32 = 500;
 impl Protocol {
     /// Starts to request the member list, if the sender of the heartbeat knows more members.
     pub(super) fn fetch_if_behind(&mut self, now: Instant, heartbeat: &Heartbeat) {
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < self.fetch_interval;
-        if self.fetch.is_none()
-            && !is_watcher(heartbeat.node.name())
-            && self.knows_fewer(heartbeat.members)
-            && !self.fetched_at.is_some_and(is_recent)
-        {
+        if self.fetch.is_none() && !is_watcher(heartbeat.node.name()) && self.knows_fewer(heartbeat.members) {
+            let earliest = self.fetched_at.map_or(now, |at| now.max(at + self.fetch_interval));
             let is_repeated = self.fetched_at.is_some_and(|at| now < at + 2 * FETCH_INTERVAL_MAX);
             self.fetch_interval = if is_repeated {
                 FETCH_INTERVAL_MAX.min(2 * self.fetch_interval)
             } else {
                 FETCH_INTERVAL_MIN
             };
-            self.fetch =
-                Some(Fetch::new(now, heartbeat.node.name().clone(), heartbeat.members, &mut self.random));
+            self.fetch = Some(Fetch::new(
+                earliest,
+                heartbeat.node.name().clone(),
+                heartbeat.members,
+                &mut self.random,
+            ));
         }
     }
 
@@ -66,15 +66,18 @@ impl Protocol {
         for (record, heartbeat) in page.nodes.iter().zip(&page.heartbeats) {
             let Ok(node) = record.to_node() else { return };
             if self.local.name.as_ref() != Some(node.name()) {
-                // A node with rare heartbeats sends frequent ones to a new daemon.
+                // A node with rare heartbeats answers the failure detector, or sends frequent ones to a daemon without it.
                 let can_prove = self.local.monitored
                     || self.is_authenticated()
                     || self.peers.is_rare(heartbeat.interval, members);
                 self.peers.handle_listed(now, &node, *heartbeat, can_prove && node.incarnation().is_some());
                 let is_daemon =
                     node.incarnation().is_some() && self.peers.is_allowed(node.name(), heartbeat.from);
-                if is_daemon && self.learn((heartbeat.from, heartbeat.port), heartbeat.interval, now) {
-                    self.schedule.request(now);
+                if is_daemon
+                    && self.learn((heartbeat.from, heartbeat.port), heartbeat.interval, now)
+                    && let Some(address) = self.unicast((heartbeat.from, heartbeat.port))
+                {
+                    self.destinations.introduce(address, false);
                 }
             }
             last = Some(node);
@@ -91,8 +94,8 @@ impl Protocol {
         }
     }
 
-    /// Returns a request for the next page of the member list and its further address, if one is due.
-    pub(super) fn poll_request(&mut self, now: Instant) -> Option<(Content<'static>, Vec<SocketAddrV4>)> {
+    /// Returns a request for the next page of the member list and its recipients, if one is due.
+    pub(super) fn poll_request(&mut self, now: Instant) -> Option<(Content<'static>, Recipients)> {
         let fetch = self.fetch.as_mut().filter(|fetch| now >= fetch.due)?;
         let (members, is_over) = (fetch.members, !fetch.attempt(now));
         let (after, source) = (fetch.after.clone(), fetch.source.clone());
@@ -105,7 +108,7 @@ impl Protocol {
         let to = source.or_else(|| self.peers.any_daemon(&mut self.random).cloned())?;
         let address = self.peers.address(&to).and_then(|address| self.unicast(address));
         let request = Request { to: to.as_str().to_owned().into(), after: after.into() };
-        Some((Content::Request(request), Vec::from_iter(address)))
+        Some((Content::Request(request), Recipients::Groups(Vec::from_iter(address))))
     }
 
     /// Returns a page of the member list, unless too many were sent in this second.

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
+    hash::{BuildHasher, RandomState},
     net::{IpAddr, Ipv4Addr},
     num::NonZeroU16,
     ops::Bound,
@@ -13,6 +13,7 @@ use std::{
 };
 
 use cluster_sdk::{Changes, Node, NodeName};
+use sha2::{Digest as _, Sha256};
 
 use super::watcher::is_watcher;
 use crate::{
@@ -112,6 +113,8 @@ struct Peer {
     port: Option<NonZeroU16>,
     /// Maximum time until the next heartbeat.
     interval: Duration,
+    /// See [`Heartbeat::monitored`].
+    is_monitored: bool,
     received_at: Instant,
     /// Whether the last message was a leave message.
     has_left: bool,
@@ -194,7 +197,8 @@ impl Peers {
                 peer.received_at = now;
                 peer.latest = latest;
                 if incarnation.is_some() || peer.incarnation.is_none() {
-                    (peer.interval, peer.port) = (interval, heartbeat.port);
+                    (peer.interval, peer.port, peer.is_monitored) =
+                        (interval, heartbeat.port, heartbeat.monitored);
                 }
                 if !peer.is_pending {
                     peer.is_pending = true;
@@ -211,6 +215,7 @@ impl Peers {
             from,
             port: heartbeat.port,
             interval,
+            is_monitored: heartbeat.monitored,
             received_at: now,
             has_left: false,
             is_pending: false,
@@ -251,6 +256,7 @@ impl Peers {
             from: heartbeat.from,
             port: heartbeat.port,
             interval: heartbeat.interval,
+            is_monitored: false,
             received_at,
             has_left: false,
             is_pending: false,
@@ -283,6 +289,7 @@ impl Peers {
             from,
             port: None,
             interval: self.heartbeat_interval,
+            is_monitored: false,
             received_at: now,
             has_left: true,
             is_pending: false,
@@ -327,13 +334,10 @@ impl Peers {
     // Answers to new nodes
 
     /// Whether the local node is one of the few daemons that answer a new node. All daemons calculate the
-    /// same order.
+    /// same order, whatever their versions.
     pub(super) fn is_answered_by(&self, local: &NodeName, new: &NodeName) -> bool {
-        let order = |name: &NodeName| {
-            let mut hasher = DefaultHasher::new();
-            (name.as_str(), new.as_str()).hash(&mut hasher);
-            hasher.finish()
-        };
+        let order =
+            |name: &NodeName| Sha256::new().chain_update(name.as_str()).chain_update(new.as_str()).finalize();
         let own = order(local);
         let daemons = self.peers.values().filter(|peer| peer.is_daemon() && peer.node.name() != new);
         daemons.filter(|peer| order(peer.node.name()) < own).take(ANSWERS_MAX).count() < ANSWERS_MAX
@@ -399,7 +403,7 @@ impl Peers {
     // Reports
 
     /// Returns the changes to report now.
-    pub(super) fn poll_changes(&mut self, now: Instant) -> Option<Changes> {
+    pub(super) fn poll_changes(&mut self, now: Instant, is_authenticated: bool) -> Option<Changes> {
         if self.poll_timeout().is_none_or(|due| now < due) {
             return None;
         }
@@ -411,6 +415,9 @@ impl Peers {
             // A member list must not revive a start that the daemon knows to be dead.
             if peer.record_hash.is_none() && peer.is_daemon() {
                 node = node.with_lease(interval.saturating_mul(LISTED_INTERVALS));
+            }
+            if !is_authenticated {
+                node = node.with_unauthenticated();
             }
             match (is_watcher(&name), peer.has_left) {
                 (true, _) => {}
@@ -424,6 +431,14 @@ impl Peers {
         self.remove_silent(now);
         let ttl = self.timeout(self.interval(false));
         Some(Changes::default().with_ttl(ttl).with_upserts(upserts).with_removals(removals))
+    }
+
+    /// Returns the nodes with rare heartbeats that have sent none since a time.
+    pub(super) fn rare_and_silent(&self, since: Instant) -> Vec<Node> {
+        let is_rare = |peer: &Peer| peer.is_monitored && self.is_rare(peer.interval, self.members());
+        let silent =
+            self.peers.values().filter(|peer| peer.is_daemon() && is_rare(peer) && peer.received_at < since);
+        silent.map(|peer| peer.node.clone()).collect()
     }
 
     /// Returns when to call [`Peers::poll_changes`] next.

@@ -13,7 +13,7 @@ use super::peers::EARLIER_IGNORED_FOR;
 const REQUESTED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Number of regular heartbeats that never become rare, because a node may have missed the first ones.
-const INITIAL_HEARTBEATS: u32 = 4;
+const INITIAL_HEARTBEATS: u32 = 3;
 
 /// Schedule of the heartbeats of the local node.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Schedule {
     /// Number of regular heartbeats so far.
     regular_count: u32,
     /// Time until which another daemon may need frequent heartbeats. At first, it may ignore this start, because
-    /// another one had a later incarnation. It is `None` after the first heartbeat that follows this time.
+    /// another one had a later incarnation.
     frequent_until: Option<Instant>,
     /// Whether the last regular heartbeat was a rare one.
     was_rare: bool,
@@ -62,6 +62,11 @@ impl Schedule {
         self.frequent_until = self.frequent_until.max(Some(until));
     }
 
+    /// Ends the frequent heartbeats, if their time has passed.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.frequent_until.take_if(|until| *until < now);
+    }
+
     /// Requests a heartbeat at a time.
     pub(super) fn request(&mut self, at: Instant) {
         self.requested_at = Some(self.requested_at.map_or(at, |before| before.min(at)));
@@ -77,17 +82,19 @@ impl Schedule {
         requested.map_or(self.regular_at, |at| at.min(self.regular_at))
     }
 
-    /// Returns whether to send a heartbeat now. The next regular one follows within `interval`. If
-    /// heartbeats are rare, only the first one has a random time. The others use most of the interval.
+    /// Returns whether to send a heartbeat now. The next regular one follows within `interval`. If the node
+    /// `is_monitored`, its heartbeats use most of the interval. Only the first rare one has a random time.
     pub(super) fn handle_timeout(
         &mut self,
         now: Instant,
         interval: Duration,
-        is_rare: bool,
+        is_monitored: bool,
         random: &mut fastrand::Rng,
     ) -> bool {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
-        let least_ms = if is_rare && self.was_rare { interval_ms - interval_ms / 4 } else { 1 };
+        let is_rare = is_monitored && self.is_settled();
+        let least_ms =
+            if is_monitored && is_rare == self.was_rare { interval_ms - interval_ms / 4 } else { 1 };
         let mut next = || now + Duration::from_millis(random.u64(least_ms..=interval_ms));
         if self.regular_at.saturating_duration_since(now) > interval {
             // The interval has become shorter.
@@ -104,7 +111,6 @@ impl Schedule {
             self.requested_from = now + REQUESTED_INTERVAL;
         }
         self.requested_at = None;
-        self.frequent_until.take_if(|until| *until < now);
         true
     }
 }

@@ -146,7 +146,7 @@ fn each_kind_of_datagram_has_a_counter() {
     assert_eq!(changes.ttl, Some(TIMEOUT));
     assert_eq!(
         format!("{:?} {:?}", changes.upserts, changes.removals),
-        r#"[Ok(b@10.0.0.3{".ttl": "30000"})] [Ok(a@10.0.0.2{".incarnation": "6"})]"#
+        r#"[Ok(b@10.0.0.3{".unauthenticated": "", ".ttl": "30000"})] [Ok(a@10.0.0.2{".incarnation": "6", ".unauthenticated": ""})]"#
     );
 }
 
@@ -239,9 +239,8 @@ fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
     );
 }
 
-/// A rare heartbeat that followed would give its sender a time-out of minutes, with no failure detector behind it.
 #[test]
-fn rare_heartbeats_end_immediately_when_a_daemon_stops_its_failure_detector() {
+fn rare_heartbeats_end_only_if_a_member_stays_unwatched() {
     let [mut one, mut other] = [named("one@h", 1, "plain"), named("other@h", 2, "plain")];
     let set_monitored = |protocol: &mut Protocol, is_monitored, now: Now| {
         protocol.set_local(protocol.local.clone().with_monitored(is_monitored), now.instant);
@@ -256,5 +255,16 @@ fn rare_heartbeats_end_immediately_when_a_daemon_stops_its_failure_detector() {
     assert!(one.is_rare() && other.is_rare());
     set_monitored(&mut one, false, now);
     exchange([&mut one, &mut other], now);
+    assert!(other.is_rare());
+    now.instant += TIMEOUT / 4;
+    exchange([&mut one, &mut other], now);
     assert!(!other.is_rare());
+}
+
+#[test]
+fn an_encrypted_daemon_whose_node_is_absent_sends_a_readable_datagram() {
+    let [mut absent, mut other] = [named("one@h", 1, "encrypted"), named("other@h", 2, "encrypted")];
+    absent.set_local(absent.local.clone().with_present(false), now().instant);
+    let listening = absent.poll_transmit(now()).remove(0).datagram;
+    assert_eq!(other.handle_datagram(now(), HOST, &listening), Received::Probe);
 }

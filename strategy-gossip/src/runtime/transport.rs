@@ -144,31 +144,39 @@ impl Transport {
         let Some(socket) = &mut self.socket else { return count };
         let (mut group_error, mut unicast_error, mut is_configured) = (None, None, false);
         for Transmit { datagram, to } in transmits {
-            let further = match to {
+            let (further, has_groups, has_seeds) = match to {
                 Recipients::Daemon(to) => {
-                    let private = SocketAddrV4::new(*to.source.ip(), to.private_port);
                     count.add(socket.send(&datagram, to.source, false).is_ok());
-                    count.add(socket.send(&datagram, private, true).is_ok());
+                    if let Some(port) = to.private_port {
+                        count.add(
+                            socket.send(&datagram, SocketAddrV4::new(*to.source.ip(), port), true).is_ok(),
+                        );
+                    }
                     continue;
                 }
-                Recipients::Configured(further) => further,
+                Recipients::Configured(further) => (further, true, true),
+                Recipients::Groups(further) => (further, true, false),
+                Recipients::Addresses(further) => (further, false, false),
             };
-            is_configured = true;
+            is_configured |= has_seeds;
+            let seeds = if has_seeds { &self.unicast } else { &BTreeSet::new() };
             // If the interface of the groups does not exist, the routing table would choose another one.
-            for group in self.groups.iter().filter(|_| socket.group_error.is_none()) {
+            let groups =
+                if has_groups && socket.group_error.is_none() { self.groups.as_slice() } else { &[] };
+            for group in groups {
                 let sent = socket.send_to_group(&datagram, *group);
                 count.add(sent.unwrap_or_else(|err| {
                     group_error = Some(err);
                     false
                 }));
             }
-            for seed in &self.unicast {
+            for seed in seeds {
                 let error = socket.send(&datagram, *seed, false).err();
                 count.add(error.is_none());
                 unicast_error = unicast_error.or(error);
             }
             // The machine at a learned address may no longer exist, so an error is no problem.
-            for address in further.into_iter().filter(|address| !self.unicast.contains(address)) {
+            for address in further.into_iter().filter(|address| !seeds.contains(address)) {
                 count.add(socket.send(&datagram, address, false).is_ok());
             }
         }

@@ -194,6 +194,54 @@ fn saved_members_do_not_count_after_a_power_cut() {
     });
 }
 
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_down_can_be_examined_and_follows_the_machine_also_at_a_daemon_that_is_not_listed() {
+    lab::run(3, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let hosts = [1, 2, 3].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes[1..]), SECRET));
+        let explain = |node: &str| outcome(&hosts[0].cli(&format!("explain {node}"))).1;
+        hosts[0].wait_up(&nodes);
+        wait_liveness(&hosts[..2], &nodes[2], "alive");
+        assert!(explain(&nodes[2]).contains(concat!(env!("CARGO_PKG_VERSION"), " with protocol 3")));
+        hosts[2].signal(Signal::STOP);
+        wait_state(&hosts[..2], &nodes[2], "down", "frozen");
+        lab.filter(3, "drop");
+        wait_state(&hosts[..2], &nodes[2], "down", "unreachable");
+
+        let text = explain(&nodes[2]);
+        for part in ["raised the suspicion", &format!("witnesses: {}", nodes[1]), "TCP port did not answer"] {
+            assert!(text.contains(part), "{text}");
+        }
+        let metrics = hosts[0].client().get("/metrics").unwrap();
+        for event in ["raised", "confirmed"] {
+            let name = format!("cluster_failure_detector_suspicions_total{{event=\"{event}\"}}");
+            assert!(metrics.body().lines().any(|it| it.starts_with(&name) && !it.ends_with(" 0")), "{event}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn the_log_explain_and_doctor_name_an_unsupported_version() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let host = start(lab, 1, &plugins, (&nodes[0], &nodes), SECRET);
+        wait_liveness(slice::from_ref(&host), &nodes[1], "unanswered");
+        let older = lab.within(2, || UdpSocket::bind("0.0.0.0:7950").unwrap());
+        host.wait_for("the warning", || {
+            older.send_to(b"CHFD\x02\x01", (lab.address(1), 7950)).unwrap();
+            host.log().contains("daemon has an unsupported version").then_some(())
+        });
+        let (_, text, _) = outcome(&host.cli(&format!("explain {}", nodes[1])));
+        assert!(text.contains("protocol 2") && text.contains("not supported"), "{text}");
+        assert_eq!(
+            diagnose(lab, 1, &host, &plugins),
+            ["fail: n2@10.77.0.2: its daemon has an unsupported version: protocol 2"]
+        );
+    });
+}
+
 /// Follows "Rollout" in `docs/operations/failure-detector.md`.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]

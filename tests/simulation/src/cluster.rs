@@ -7,11 +7,11 @@ use std::{
 };
 
 use cluster_core::{
-    Event, EventKind, MemberState, NodeName, Now, Snapshot,
+    Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
 use cluster_datagram::{Endpoint, Transport};
-use cluster_detector::{Message, PortState};
+use cluster_detector::Message;
 use cluster_sdk::LocalNode;
 use strategy_gossip::protocol::{Recipients, Transmit};
 
@@ -43,6 +43,8 @@ pub struct Cluster {
     pub source: Source,
     /// Whether the network passes no datagrams of gossip, as if multicast had stopped.
     pub drops_gossip: bool,
+    /// Whether the network passes no packets of the failure detector.
+    pub drops_probes: bool,
     /// Hosts that cannot reach the store of the registry.
     pub without_store: BTreeSet<usize>,
     /// Longest delay of a datagram.
@@ -88,6 +90,7 @@ impl Cluster {
             duplication: 0.0,
             source: Source::Correct,
             drops_gossip: false,
+            drops_probes: false,
             without_store: BTreeSet::new(),
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
@@ -346,7 +349,11 @@ impl Cluster {
         let (Probe::Datagram(Endpoint { address: to, .. }, _) | Probe::Connect(to, _)) = probe;
         let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
         let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
-        if to.port() != DETECTOR_PORT || !self.hosts[other].has_power || self.random.f64() < self.loss {
+        if self.drops_probes
+            || to.port() != DETECTOR_PORT
+            || !self.hosts[other].has_power
+            || self.random.f64() < self.loss
+        {
             return;
         }
         let (from, delay) = (self.hosts[host].address, self.delay());
@@ -370,19 +377,22 @@ impl Cluster {
         self.recorded
             .iter_mut()
             .for_each(|recorded| recorded.push((datagram.from, datagram.content.to_vec())));
+        let has_multicast = self.options.config.unicast.is_empty();
         let (is_configured, addresses) = match transmit.to {
             Recipients::Configured(learned) => (true, learned),
-            // A reply goes to two ports.
-            Recipients::Daemon(to) => (false, vec![to.source; 2]),
+            Recipients::Groups(addresses) => (has_multicast, addresses),
+            Recipients::Addresses(addresses) => (false, addresses),
+            Recipients::Daemon(to) => (false, vec![to.source; 1 + usize::from(to.private_port.is_some())]),
         };
         self.hosts[host].sent += u64::from(is_configured);
         self.unicasts += addresses.len();
         for other in 0..self.hosts.len() {
-            let is_destination = (is_configured && (self.options.config.unicast.is_empty() || other == 0))
+            let is_destination = (is_configured && (has_multicast || other == 0))
                 || addresses.iter().any(|to| *to.ip() == self.hosts[other].address);
             if is_destination && !self.drops_gossip && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
-                if !is_configured || self.random.f64() < self.duplication {
+                if matches!(addresses[..], [one, copy] if one == copy) || self.random.f64() < self.duplication
+                {
                     self.deliver(other, &datagram);
                 }
             }
@@ -489,7 +499,10 @@ impl Cluster {
                 }
             }
             Input::Port(id, port) => {
-                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_port(id, port));
+                daemon
+                    .detector
+                    .iter_mut()
+                    .for_each(|(detector, _)| detector.handle_port(id, port, now.instant));
             }
             Input::Timeout => {
                 daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_timeout(now.instant));

@@ -219,6 +219,9 @@ impl Daemon {
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
         if let Some((detector, _)) = self.detector.as_mut().filter(|_| !self.only_answers) {
+            for name in self.membership.take_confirmations() {
+                detector.confirm_member(&name, now.instant);
+            }
             for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
                 match &event.member {
                     Some(member) => detector.set_member(name, location(member), member.is_up(), now.instant),
@@ -243,6 +246,7 @@ impl Daemon {
                     }
                 }
                 Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
+                Output::Suspicion(..) => {}
                 Output::Observed(name, observation) => {
                     self.rules.handle_observation(&name, &observation);
                     self.membership.handle_observation(&name, observation, now);
@@ -275,11 +279,11 @@ impl Daemon {
 fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Sessions) {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = if is_watcher(&node) {
-        Detector::watcher(options, now.instant)
-    } else {
-        Detector::new(options, Description::new(node, true), now.instant)
-    };
+    let mut detector = Detector::new(
+        options,
+        if is_watcher(&node) { Description::of_watcher() } else { Description::new(node, true) },
+        now.instant,
+    );
     for (name, member) in &saved.members {
         detector.set_member(name, location(member), member.is_up(), now.instant);
         if member.is_up() && member.evidence.answered {

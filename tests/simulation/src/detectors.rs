@@ -7,14 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, Node, NodeName};
+use cluster_core::{Liveness, Node, NodeName, PortState};
 use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::{
     ConnectionTest, Description, Detector, Guard, GuardOutput, Location, Message, NodeId, Options, Output,
-    PortState,
 };
 
-use crate::Erlang;
+use crate::{Erlang, later_version};
 
 const PORT: u16 = 7950;
 const FIRST_ADDRESS: u32 = 0x0a00_0000;
@@ -61,6 +60,8 @@ pub struct Detectors {
     pub blocked: BTreeSet<(usize, usize)>,
     /// Senders and receivers between which only TCP passes.
     pub without_udp: BTreeSet<(usize, usize)>,
+    /// Nodes whose messages have further fields, and that send further kinds of messages.
+    pub upgraded: BTreeSet<usize>,
     /// Reports since the cluster has formed.
     pub findings: Vec<Finding>,
     /// Number of datagrams that were sent.
@@ -72,6 +73,8 @@ pub struct Detectors {
     /// Outputs of the guards, other than tests: time since the start, node and output.
     pub decisions: Vec<(Duration, usize, GuardOutput)>,
     timeout: Duration,
+    /// Whether the first node has the second one as a member.
+    knows: fn(usize, usize) -> bool,
     /// Whether all findings are recorded. While the cluster forms, there is one for each pair of nodes.
     is_formed: bool,
     nodes: Vec<Simulated>,
@@ -96,6 +99,7 @@ struct Simulated {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most inputs are messages")]
 enum Input {
     Message(Endpoint, Message),
     Port(NodeId, PortState),
@@ -125,18 +129,20 @@ impl Detectors {
     /// `true`.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
-    pub fn with(seed: u64, count: usize, timeout: Duration, knows: impl Fn(usize, usize) -> bool) -> Self {
+    pub fn with(seed: u64, count: usize, timeout: Duration, knows: fn(usize, usize) -> bool) -> Self {
         let mut cluster = Self {
             loss: 0.0,
             delay: (Duration::from_micros(100), Duration::from_micros(400)),
             blocked: BTreeSet::new(),
             without_udp: BTreeSet::new(),
+            upgraded: BTreeSet::new(),
             findings: Vec::new(),
             sent: 0,
             burst_max: 0,
             erlang: Erlang::default(),
             decisions: Vec::new(),
             timeout,
+            knows,
             is_formed: false,
             nodes: Vec::new(),
             origin: Instant::now(),
@@ -145,7 +151,7 @@ impl Detectors {
             planned_count: 0,
             random: fastrand::Rng::with_seed(seed),
         };
-        // Each node joins the earlier ones. The delays spread the ring messages over their interval.
+        // Each node joins the earlier ones. The delays spread the pings over their interval.
         for new in 0..count {
             let name = NodeName::try_new(&format!("s{seed}@{new}")).unwrap_or_else(|error| panic!("{error}"));
             let detector = cluster.detector(&name);
@@ -209,7 +215,7 @@ impl Detectors {
         self.nodes[observer].detector.without_udp().filter_map(|name| name.host().parse().ok()).collect()
     }
 
-    /// Changes the state of a machine. A daemon that had ended starts again, and knows all nodes.
+    /// Changes the state of a machine. A daemon that had ended starts again, with its first list.
     pub fn set(&mut self, node: usize, machine: Machine) {
         let before = std::mem::replace(&mut self.nodes[node].machine, machine);
         let waiting = std::mem::take(&mut self.nodes[node].waiting);
@@ -218,7 +224,10 @@ impl Detectors {
         }
         if before != Machine::Frozen {
             self.nodes[node].detector = self.detector(&self.nodes[node].name.clone());
-            (0..self.nodes.len()).for_each(|member| self.introduce(node, member));
+            let knows = self.knows;
+            (0..self.nodes.len())
+                .filter(|member| knows(node, *member))
+                .for_each(|member| self.introduce(node, member));
         }
         for input in waiting.into_iter().chain([Input::Timeout]) {
             self.plan(Duration::ZERO, node, input);
@@ -251,7 +260,7 @@ impl Detectors {
     /// Restarts a daemon as a watcher, which knows all nodes. No other daemon knows it.
     pub fn make_watcher(&mut self, node: usize) {
         let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
-        self.nodes[node].detector = Detector::watcher(options, self.origin + self.now);
+        self.nodes[node].detector = Detector::new(options, Description::of_watcher(), self.origin + self.now);
         for member in (0..self.nodes.len()).filter(|member| *member != node) {
             self.remove(member, node);
             self.introduce(node, member);
@@ -389,7 +398,7 @@ impl Detectors {
                 },
                 (_, Input::Batch(datagram_time)) => self.run_batch(number, datagram_time),
                 (Machine::Running, Input::Tested(silent)) => self.finish_test(number, silent),
-                (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port),
+                (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port, now),
                 (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
                 (Machine::Frozen, input @ (Input::Message(..) | Input::Tested(_))) => {
                     node.waiting.push(input);
@@ -482,7 +491,7 @@ impl Detectors {
                             || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
                             || (to.transport == Transport::Tcp && self.blocked.contains(&(other, node)));
                         if let Some(delay) = self.transmit(node, other).filter(|_| !is_dropped) {
-                            self.plan(delay, other, Input::Message(from, message.clone()));
+                            self.deliver(delay, other, from, &message);
                         }
                     }
                 }
@@ -519,7 +528,7 @@ impl Detectors {
                         liveness: observation.liveness(),
                     });
                 }
-                Output::Observed(..) => {}
+                Output::Observed(..) | Output::Suspicion(..) => {}
             }
         }
         let Simulated { detector, guard, .. } = &self.nodes[node];
@@ -529,6 +538,15 @@ impl Detectors {
         if self.nodes[node].buffer.is_none() && self.nodes[node].due.is_none_or(|planned| due < planned) {
             self.nodes[node].due = Some(due);
             self.plan(due - self.now, node, Input::Timeout);
+        }
+    }
+
+    fn deliver(&mut self, delay: Duration, to: usize, from: Endpoint, message: &Message) {
+        if !self.upgraded.contains(&number(from.address)) {
+            return self.plan(delay, to, Input::Message(from, message.clone()));
+        }
+        for message in later_version::extend(message) {
+            self.plan(delay, to, Input::Message(from, message));
         }
     }
 

@@ -2,9 +2,9 @@
 
 use std::{net::Ipv4Addr, time::Duration};
 
-use cluster_core::{Node, NodeName, Snapshot, membership::OperationId};
+use cluster_core::{Node, NodeName, PortState, Snapshot, membership::OperationId};
 use cluster_datagram::Transport;
-use cluster_detector::{NodeId, PortState};
+use cluster_detector::NodeId;
 
 use crate::{clock::Clock, daemon::Daemon};
 

@@ -18,6 +18,7 @@ mod daemon;
 mod detectors;
 mod erlang;
 mod host;
+mod later_version;
 mod options;
 mod oracle;
 mod rules;

@@ -119,8 +119,12 @@ impl Rules {
         for (topology, node) in &left {
             let member = self.member(node.name());
             let is_earlier = member.is_some_and(|member| node.incarnation() < member.incarnation);
+            // Plain gossip cannot remove a member that answers.
+            let is_protected = *topology == GOSSIP
+                && member.is_some_and(|it| it.evidence.answered && it.evidence.readiness != Readiness::Left)
+                && node.to_pairs().contains_key(".unauthenticated");
             assert!(
-                is_earlier || !is_in(topology, member),
+                is_earlier || is_protected || !is_in(topology, member),
                 "rule 1: {node:?} has left, and is still a member"
             );
         }

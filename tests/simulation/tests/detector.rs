@@ -7,7 +7,7 @@ use cluster_core::Liveness;
 use simulation::{Detectors, Machine};
 
 const SEEDS: std::ops::Range<u64> = 0..5;
-/// Interval of the ring messages, time-out and verification.
+/// Interval of the pings, time-out and verification.
 const DETECTION_MAX: Duration = ms(1_500);
 /// The same, and the grace period.
 const GRACE_MAX: Duration = ms(5_500);
@@ -46,11 +46,11 @@ fn all_nodes_report_a_death_with_its_kind_and_the_return() {
 }
 
 #[test]
-fn each_node_sends_two_datagrams_per_second_at_rest() {
+fn each_node_sends_four_datagrams_per_second_at_rest() {
     for size in [2, 50] {
         let mut cluster = Detectors::new(1, size);
         cluster.run_for(ms(10_000));
-        assert_eq!(cluster.sent, 20 * size as u64);
+        assert_eq!(cluster.sent, 40 * size as u64);
     }
 }
 
@@ -76,7 +76,7 @@ fn a_broken_link_causes_no_conclusion() {
 #[test]
 fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_conclusion() {
     for mut cluster in clusters(&[2, 10]) {
-        // The waits move the faults through the interval of the ring messages.
+        // The waits move the faults through the interval of the pings.
         for _ in 0..10 {
             cluster.set(0, Machine::Frozen);
             cluster.run_for(ms(3_000));
@@ -346,7 +346,7 @@ fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
         for dead in 0..4 {
             assert!((4..12).all(|node| cluster.sees(node, dead) == knows(node, dead)));
             cluster.set(dead, Machine::Off);
-            cluster.run_until(ms(8_000), |cluster| (4..12).all(|node| !cluster.sees(node, dead)));
+            cluster.run_until(DETECTION_MAX, |cluster| (4..12).all(|node| !cluster.sees(node, dead)));
         }
     }
 }
@@ -357,8 +357,9 @@ fn round_trips_of_200_ms_cause_no_conclusion_and_delay_one_by_a_few_trips() {
         (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
         cluster.run_for(ms(120_000));
         assert_eq!(cluster.findings, []);
-        // With loss, about one of 80 deaths takes a second longer.
+        // A suspect whose port has just answered has the grace period.
         cluster.loss = 0.0;
+        cluster.run_for(ms(1_000));
         cluster.set(0, Machine::Off);
         cluster.run_until(DETECTION_MAX + ms(800), Detectors::agrees);
     }
@@ -369,7 +370,7 @@ fn a_node_that_only_sends_is_reported_and_stays_dead() {
     for (seed, size) in SEEDS.flat_map(|seed| [2, 3, 5, 10].map(|size| (seed, size))) {
         let mut cluster = Detectors::new(seed, size);
         cluster.blocked.extend((1..size).map(|other| (other, 0)));
-        cluster.run_until(DETECTION_MAX + ms(1_000), |cluster| (1..size).all(|node| !cluster.sees(node, 0)));
+        cluster.run_until(DETECTION_MAX, |cluster| (1..size).all(|node| !cluster.sees(node, 0)));
         cluster.run_for(ms(60_000));
         // A new start is no proof either.
         cluster.set(0, Machine::Killed);
@@ -461,7 +462,7 @@ fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
         cluster.sent = 0;
         cluster.run_for(ms(10_000));
         assert!((0..size).all(|node| cluster.only_tcp(node).is_empty()));
-        assert_eq!(cluster.sent, 20 * size as u64, "only ring messages");
+        assert_eq!(cluster.sent, 40 * size as u64, "only the pings of observers, and their acks");
     }
 }
 
@@ -534,7 +535,7 @@ fn check_absent_members(count: usize) {
     assert_eq!(unanswered.filter(|finding| finding.observer != 0).count(), 4 * count);
     cluster.sent = 0;
     cluster.run_for(ms(10_000));
-    assert!(cluster.sent <= 5 * 50, "{} datagrams in 10 s", cluster.sent);
+    assert!(cluster.sent <= 5 * 70, "{} datagrams in 10 s", cluster.sent);
 }
 
 #[test]
@@ -580,6 +581,6 @@ fn sim_large_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
              {at_rest:.1} datagrams per node and second at rest, {under_loss:.1} at 30 % loss",
             times[2]
         );
-        assert_eq!((at_rest, cluster.findings), (2.0, vec![]));
+        assert_eq!((at_rest, cluster.findings), (4.0, vec![]));
     }
 }

@@ -400,7 +400,7 @@ fn sim_heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
     let before = cluster.sent();
     cluster.run_for(seconds(9));
     let sent = cluster.sent() - before;
-    assert!((40..110).contains(&sent), "{sent}: one of each node in 2.5 s, without a copy for libcluster");
+    assert!(sent < 20, "{sent}: only the heartbeats of the new daemon are frequent");
     cluster.run_for(seconds(60));
     // A node with libcluster does not answer, so it is down after the usual time-out.
     for _ in 0..5 {
@@ -476,6 +476,24 @@ fn sim_a_node_is_cut_off_immediately_after_its_start() {
             cluster.run_until(seconds(15), Cluster::agrees);
         }
         assert!(unwatched.contains(&true), "no cut has come between a heartbeat and an answer");
+    }
+}
+
+/// Some nodes send a rare heartbeat before they learn that the daemon needs frequent ones.
+#[test]
+#[ignore = "make sim-small"]
+fn sim_a_daemon_that_gets_heartbeats_and_no_answers_has_the_usual_time_out() {
+    for mut cluster in with_rare_heartbeats().skip(1) {
+        cluster.drops_probes = true;
+        let new = cluster.add("new@h");
+        cluster.start(new);
+        cluster.run_for(seconds(1));
+        assert_eq!(cluster.members(new).up().count(), 11);
+        cluster.cut_power(9);
+        cluster
+            .run_until(TIMEOUT_MAX + seconds(1), |cluster| cluster.state(new, 9) == Some(MemberState::Down));
+        cluster.run_for(seconds(60));
+        assert_eq!(cluster.losses.iter().filter(|loss| loss.host == new).count(), 1);
     }
 }
 

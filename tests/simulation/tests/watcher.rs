@@ -84,8 +84,8 @@ fn a_watcher_works_without_udp() {
 fn a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
     for mut cluster in clusters(100, |_, _| true) {
         cluster.run_for(ms(10_000));
-        // Each member sends two ring messages per second. The watcher sends 32 pings, and receives their answers.
-        assert_eq!(cluster.sent, 10 * (2 * 100 + 2 * 32));
+        // Each member sends two pings per second, and the watcher at most ten. Each ping has an ack.
+        assert!(cluster.sent <= 10 * 2 * (2 * 100 + 10), "{}", cluster.sent);
         // Only the watcher still reaches the node.
         cluster.cut_off(1..2);
         cluster.blocked.retain(|(from, to)| *from != 0 && *to != 0);

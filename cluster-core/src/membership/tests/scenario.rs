@@ -19,7 +19,8 @@ use crate::{
     event::{Event, EventKind},
     health::Health,
     member::MemberState,
-    name::TopologyName,
+    name::{NodeName, TopologyName},
+    node::Node,
     observation::{Liveness, Observation},
     reason::ReasonCode,
     time::Now,
@@ -52,6 +53,8 @@ pub(super) struct Scenario {
     is_missing_leaving: bool,
     /// Nodes that send a heartbeat each second.
     heartbeats: String,
+    /// Last answer of each node to the failure detector, which it repeats on request.
+    answers: BTreeMap<NodeName, Node>,
     begin: Instant,
     passed: Duration,
     /// Difference between the clock and the time that has passed.
@@ -72,6 +75,7 @@ impl Scenario {
         let mut scenario = Self {
             membership,
             events: Vec::new(),
+            answers: BTreeMap::new(),
             reachable: BTreeSet::new(),
             closing: BTreeSet::new(),
             inputs: BTreeMap::new(),
@@ -284,6 +288,7 @@ impl Scenario {
     /// These nodes answer the failure detector, with these descriptions.
     pub(super) fn answer_probes(&mut self, described: &str) {
         for node in described.split_whitespace().map(node) {
+            self.answers.insert(node.name().clone(), node.clone());
             self.membership.handle_observation(&node.name().clone(), Observation::Alive(node), self.now());
         }
         self.follow();
@@ -418,6 +423,13 @@ impl Scenario {
     // Outputs
 
     fn follow(&mut self) {
+        for name in self.membership.take_confirmations() {
+            self.membership.handle_observation(
+                &name,
+                Observation::Alive(self.answers[&name].clone()),
+                self.now(),
+            );
+        }
         for effect in self.membership.take_effects() {
             match effect {
                 Effect::Connect { operation, node, .. } => self.answer(operation, short(node.name())),

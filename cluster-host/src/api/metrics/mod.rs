@@ -97,8 +97,14 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
     );
     metrics.counter(
         "cluster_failure_detector_datagrams_total",
-        "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate or unknown_session.",
+        "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate, unknown_session, \
+         unknown_message or unsupported_version.",
         counters.datagrams().map(|(result, count)| ([("result", result)], count)),
+    );
+    metrics.counter(
+        "cluster_failure_detector_suspicions_total",
+        "Suspicions of the failure detector: raised, refuted or confirmed.",
+        counters.suspicions().map(|(event, count)| ([("event", event.as_str())], count)),
     );
     metrics.counter(
         "cluster_dns_queries_total",

@@ -191,6 +191,9 @@ pub(crate) fn explanation(name: &str) -> Explanation {
         failure_detector: None,
         failure_detector_address: None,
         answers_only_by_tcp: false,
+        daemon_version: None,
+        is_version_unsupported: false,
+        suspicion: None,
         disconnect: None,
         damped_until: None,
     }

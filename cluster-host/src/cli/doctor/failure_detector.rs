@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use cluster_core::{Explanation, Liveness, NodeName, Reason};
+use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_datagram::Transport;
-use cluster_detector::{Paths, PortState};
+use cluster_detector::Paths;
 use cluster_sdk::Check;
 
 use crate::{
     cli::output::few,
     config::{FailureDetectorConfig, advertised_address},
-    controller::test_paths,
+    controller::{UNSUPPORTED_HELP, test_paths},
 };
 
 const NAME: &str = "failure detector";
@@ -33,6 +33,7 @@ enum Cause {
     /// The daemon of the member answers the local one, but not at its address.
     WrongAddress,
     OtherNode(NodeName),
+    UnsupportedVersion(String),
     NoListener,
     OtherSecret,
     Rejected,
@@ -74,6 +75,7 @@ pub(super) async fn check(
         let (address, is_alive) = (peers.get(name), known.failure_detector == Some(Liveness::Alive));
         let is_bound = config.bind.is_some_and(|bind| bind.is_loopback());
         let cause = match results.get(name) {
+            _ if known.is_version_unsupported => known.daemon_version.clone().map(Cause::UnsupportedVersion),
             _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::LoopbackBind),
             Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
             // The members share a machine, and another one has the first port.
@@ -167,6 +169,9 @@ impl Cause {
                 format!("the daemon at its address belongs to {other}"),
                 "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`".to_owned(),
             ),
+            Self::UnsupportedVersion(version) => {
+                (format!("its daemon has an unsupported version: {version}"), UNSUPPORTED_HELP.to_owned())
+            }
             Self::NoListener => (
                 "its machine runs, but its daemon does not listen".to_owned(),
                 format!(

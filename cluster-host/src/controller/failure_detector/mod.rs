@@ -9,17 +9,19 @@ mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    ConnectionState, Event, Explanation, Member, Membership, NodeName, Observation, Reason, Snapshot,
-    membership::Effect,
+    ConnectionState, Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason,
+    Snapshot, membership::Effect,
 };
-use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, PortState};
+use cluster_datagram::Version;
+use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS};
 use tokio::{task::JoinSet, time::sleep_until};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 pub(crate) use self::paths::test_paths;
 use self::{
@@ -36,6 +38,9 @@ pub(crate) const UNWATCHED_HELP: &str =
     "the death of such a node is noticed late; `cluster-host doctor` finds the cause";
 /// Suggested fix for a member that answers only by TCP.
 pub(crate) const ONLY_TCP_HELP: &str = "UDP does not pass; allow the port of the failure detector for UDP";
+/// Suggested fix for a daemon without a common protocol version.
+pub(crate) const UNSUPPORTED_HELP: &str =
+    "upgrade the older daemon; until then, the two daemons cannot watch each other";
 
 /// Time between two readings of the secrets, and between two lookups of a member that does not answer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -67,7 +72,10 @@ pub(crate) struct FailureDetector {
     without_udp: BTreeSet<NodeName>,
     /// Members that are not watched, each with the time of its warning until that is logged.
     unwatched: BTreeMap<NodeName, Option<Instant>>,
+    /// Addresses whose unsupported versions have been logged.
+    unsupported: BTreeSet<SocketAddr>,
     has_secret_error: bool,
+    counters: Arc<Counters>,
 }
 
 impl FailureDetector {
@@ -85,7 +93,7 @@ impl FailureDetector {
         })?;
         info!(address = %sockets.address, "failure detector started");
         let public_port = config.advertise.unwrap_or(sockets.address).port();
-        let mut network = Network::new(sockets, cluster, public_port, Some(counters));
+        let mut network = Network::new(sockets, cluster, public_port, Some(Arc::clone(&counters)));
         network.sessions.set_secrets(&secrets);
         Ok(Self {
             config: config.clone(),
@@ -100,7 +108,9 @@ impl FailureDetector {
             refresh_at: now.instant + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
+            unsupported: BTreeSet::new(),
             has_secret_error: false,
+            counters,
         })
     }
 
@@ -121,7 +131,7 @@ impl FailureDetector {
         {
             detector.set_local(local, now);
         } else {
-            self.replace_detector(|options| Detector::new(options, local, now));
+            self.replace_detector(local);
         }
         self.flush();
     }
@@ -129,13 +139,17 @@ impl FailureDetector {
     /// Starts to watch the members, because the daemon has no node.
     pub(super) fn set_watcher(&mut self) {
         if self.detector.is_none() {
-            self.replace_detector(|options| Detector::watcher(options, clock::now().instant));
+            self.replace_detector(Description::of_watcher());
         }
     }
 
-    fn replace_detector(&mut self, create: impl FnOnce(Options) -> Detector) {
+    fn replace_detector(&mut self, local: Description) {
         let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
-        self.detector = Some(create(Options { timeout, port, seed: fastrand::u64(..) }));
+        self.detector = Some(Detector::new(
+            Options { timeout, port, seed: fastrand::u64(..) },
+            local,
+            clock::now().instant,
+        ));
         Vec::from_iter(self.hosts.names().cloned()).iter().for_each(|name| self.locate(name));
     }
 
@@ -161,6 +175,15 @@ impl FailureDetector {
         }
     }
 
+    /// Pings the members of [`Membership::take_confirmations`].
+    pub(super) fn confirm(&mut self, names: &[NodeName]) {
+        if let Some(detector) = &mut self.detector {
+            for name in names {
+                detector.confirm_member(name, clock::now().instant);
+            }
+        }
+    }
+
     /// Follows a change of a member. `None` means that it was removed.
     pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
         if let Some(member) = member.filter(|member| !member.is_self && membership.is_watched(member)) {
@@ -169,10 +192,10 @@ impl FailureDetector {
             }
             self.hosts.set(member, membership.heartbeat_source(name));
             self.locate(name);
-            // Without a connector, the conclusion about a member never has to change.
-            let states = || member.topologies.iter().map(|it| it.connection);
-            let is_connected = states().all(|it| it == ConnectionState::None)
-                || states().any(|it| matches!(it, ConnectionState::Up | ConnectionState::Unknown));
+            let is_connected = member
+                .topologies
+                .iter()
+                .any(|it| matches!(it.connection, ConnectionState::Up | ConnectionState::Unknown));
             self.detector.iter_mut().for_each(|detector| detector.set_connected(name, is_connected));
         } else {
             self.hosts.remove(name);
@@ -201,6 +224,20 @@ impl FailureDetector {
         if let Some(detector) = &self.detector {
             explanation.failure_detector_address = detector.address(&explanation.name);
             explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
+            explanation.suspicion = detector.suspicion(&explanation.name).cloned();
+            if let Some(address) = explanation.failure_detector_address {
+                let sessions = &self.network.sessions;
+                let version = if detector.is_alive(&explanation.name) {
+                    sessions.version(address)
+                } else {
+                    // The daemon may share its machine, and have one of the further ports.
+                    let same_machine = sessions.unsupported().filter(|(other, _)| other.ip() == address.ip());
+                    same_machine.min_by_key(|(other, _)| *other != address).map(|(_, version)| version)
+                };
+                explanation.daemon_version = version.map(Version::to_string);
+                explanation.is_version_unsupported =
+                    version.is_some_and(|it| !it.supports(&Version::current()));
+            }
             let explain =
                 |it: &GuardRuntime| it.guard.explain(detector, &explanation.name, clock::now().instant);
             explanation.disconnect = self.guard.as_ref().and_then(explain);
@@ -275,7 +312,7 @@ impl FailureDetector {
 
     fn handle_port(&mut self, result: Option<(NodeId, Option<PortState>)>) {
         if let (Some((id, Some(port))), Some(detector)) = (result, &mut self.detector) {
-            detector.handle_port(id, port);
+            detector.handle_port(id, port, clock::now().instant);
         }
     }
 
@@ -292,6 +329,10 @@ impl FailureDetector {
                     self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
                 }
                 Output::Connect(..) => {}
+                Output::Suspicion(node, event, suspicion) => {
+                    self.counters.suspicion(event);
+                    debug!(%node, details = suspicion.sentences().join("; "), "suspicion {}", event.as_str());
+                }
                 Output::Observed(name, observation) => {
                     if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
                         runtime.guard.handle_conclusion(detector, observation.liveness());
@@ -321,6 +362,14 @@ impl FailureDetector {
             self.read_secrets();
         }
         self.network.retain(self.detector.iter().flat_map(Detector::addresses), now);
+        let logged = std::mem::take(&mut self.unsupported);
+        for (address, version) in self.network.sessions.unsupported() {
+            self.unsupported.insert(address);
+            if !logged.contains(&address) {
+                let (version, own_version) = (version.to_string(), Version::current().to_string());
+                warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
+            }
+        }
         for (node, warn_at) in &mut self.unwatched {
             if warn_at.take_if(|at| *at <= now).is_some() {
                 warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");

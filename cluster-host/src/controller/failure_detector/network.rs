@@ -11,7 +11,7 @@ use crate::{
     status::{Counters, counters::DatagramResult},
 };
 
-/// Maximum number of datagrams that are received before their answers and the ring message are sent.
+/// Maximum number of datagrams that are received before their answers are sent.
 pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -77,10 +77,15 @@ impl Network {
 
     fn open(&mut self, from: Endpoint, datagram: &[u8], handle: &mut impl FnMut(Endpoint, Message)) {
         let result = match self.sessions.receive(from, datagram, clock::now().instant) {
-            Ok(Some((from, message))) => Message::decode(&message).map_or(DatagramResult::Unreadable, |it| {
-                handle(from, it);
-                DatagramResult::Accepted
-            }),
+            Ok(Some((from, message))) => match Message::decode(&message) {
+                Some(message) if message.is_known() => {
+                    handle(from, message);
+                    DatagramResult::Accepted
+                }
+                Some(_) => DatagramResult::UnknownMessage,
+                None => DatagramResult::Unreadable,
+            },
+            Err(Rejection::UnsupportedVersion) => DatagramResult::UnsupportedVersion,
             Ok(None) | Err(Rejection::LateResponse) => DatagramResult::Handshake,
             Err(Rejection::Unreadable) => DatagramResult::Unreadable,
             Err(Rejection::Duplicate) => DatagramResult::Duplicate,

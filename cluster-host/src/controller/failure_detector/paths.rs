@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-use cluster_core::{NodeName, Reason};
-use cluster_detector::{PathTest, Paths, PortState};
+use cluster_core::{NodeName, PortState, Reason};
+use cluster_detector::{PathTest, Paths};
 use futures_util::future::join_all;
 use tokio::time::{interval, timeout};
 

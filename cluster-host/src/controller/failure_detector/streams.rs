@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
+use cluster_core::PortState;
 use cluster_datagram::DATAGRAM_BYTES_MAX;
-use cluster_detector::PortState;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
@@ -132,9 +132,10 @@ async fn exchange(
     }
 }
 
-/// Opens a connection and closes it. Returns `None` if nothing answers within the limit.
+/// Begins a connection and resets it. Returns `None` if nothing answers within the limit.
 pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<PortState> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
+    platform::keep_half_open(&socket);
     let errors = platform::IcmpErrors::of(&socket, address.is_ipv6());
     match timeout(limit, socket.connect(address)).await.ok()? {
         Ok(_closed_here) => Some(PortState::Open),
@@ -149,6 +150,19 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    /// With a full listen queue, Linux drops further attempts, and a frozen daemon would look like a dead machine.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn tests_of_a_port_do_not_fill_the_listen_queue_of_a_frozen_daemon() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let frozen = socket.listen(16).unwrap();
+        for _ in 0..100 {
+            let port = test_port(frozen.local_addr().unwrap(), Duration::from_secs(20)).await;
+            assert_eq!(port, Some(PortState::Open));
+        }
+    }
 
     #[tokio::test]
     async fn the_connections_of_one_machine_do_not_keep_out_another_one() {

@@ -46,7 +46,7 @@ impl Script {
     }
 
     fn report(&mut self) -> String {
-        match self.peers.poll_changes(self.now) {
+        match self.peers.poll_changes(self.now, true) {
             None => String::new(),
             // Each daemon with a host name has these entries.
             Some(changes) => format!("+{:?} -{:?}", changes.upserts, changes.removals)
@@ -256,7 +256,7 @@ fn intervals_and_time_outs_grow_with_the_cluster() {
     let heartbeat =
         Heartbeat { interval: Some(Duration::from_secs(10)), members: 400, ..Heartbeat::of_libcluster(node) };
     script.peers.handle_heartbeat(script.now, HOST, Some(1), &heartbeat);
-    let changes = script.peers.poll_changes(script.now).unwrap();
+    let changes = script.peers.poll_changes(script.now, true).unwrap();
     assert_eq!(changes.ttl.map(|ttl| ttl.as_secs()), Some(120));
     let slow = changes.upserts.iter().last().unwrap().to_node().unwrap();
     assert_eq!(slow.to_pairs()[".ttl"], "300000");

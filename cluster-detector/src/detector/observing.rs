@@ -1,0 +1,73 @@
+//! The regular pings of the local daemon, and the choice of its own observer.
+
+use std::time::Instant;
+
+use super::{Detector, PROBE_INTERVAL};
+use crate::{
+    message::Body,
+    observers::{is_between_observers, observed_by},
+    peer::Subscription,
+    peers::around,
+    probe::ROUNDS,
+};
+
+/// Maximum number of observed peers that are pinged in one interval. Further ones take turns.
+const OBSERVED_MAX: usize = 64;
+/// Mean number of daemons that ping a peer without an observer in one interval.
+const SUBSTITUTES: usize = 6;
+/// Intervals in which all subscriptions are renewed. Linux's connection tracking drops an idle UDP flow after 30 s.
+const RENEWAL_INTERVALS: usize = 40;
+/// Maximum number of renewals in one interval.
+const RENEWALS_MAX: usize = 16;
+/// Intervals without a ping of the observer that show that it has missed one.
+const MISSED_INTERVALS: u32 = 2;
+
+impl Detector {
+    /// Pings the observed peers, and renews some subscriptions.
+    pub(super) fn ping_regularly(&mut self, now: Instant) {
+        if self.peers.take_change() {
+            self.observed = observed_by(self.id, &self.peers);
+        }
+        let renewed = self.peers.renewed();
+        // Without UDP, a peer that does not list the local node has no way to send its news.
+        let intervals = if self.uses_tcp() { 1 } else { RENEWAL_INTERVALS };
+        let mut due = self.turns.observed.take(&self.observed, OBSERVED_MAX);
+        due.retain(|id| {
+            !is_between_observers(*id, &self.peers)
+                || self.random.usize(..self.peers.ring().len()) < SUBSTITUTES
+        });
+        due.extend(self.turns.renewed.take(renewed, renewed.len().div_ceil(intervals).min(RENEWALS_MAX)));
+        for id in due {
+            self.probe(id, now);
+        }
+    }
+
+    /// Reminds an observer that sends no pings, and then replaces it. It may be paused, or behind a broken link.
+    pub(super) fn check_observer(&mut self) {
+        let Some(observer) = self.local.observer else { return };
+        self.unobserved_intervals += 1;
+        let missed = self.unobserved_intervals.checked_sub(MISSED_INTERVALS);
+        match missed.map(|missed| PROBE_INTERVAL * missed) {
+            Some(time) if time > self.round_time() * ROUNDS => {
+                self.peers.set_subscription(observer, Subscription::Inactive);
+            }
+            Some(_) => {
+                let to = self.peers.endpoints([&observer], self.transports());
+                self.send(to, Body::Description(self.local.clone()));
+            }
+            None => {}
+        }
+    }
+
+    /// Names the successor in the ring as the observer. One copy is enough: with an outdated name, a subscriber
+    /// still receives the alert, or pings the local node.
+    pub(super) fn choose_observer(&mut self) {
+        let observer = around(self.peers.ring(), self.id).next();
+        if observer != self.local.observer {
+            // The observer may miss this copy, so the next interval repeats it.
+            (self.local.observer, self.unobserved_intervals) = (observer, MISSED_INTERVALS - 1);
+            self.local.revision.advance();
+            self.send_news(Body::Description(self.local.clone()));
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Starts probes, runs their rounds, and reports their results.
+
+use std::{collections::BTreeSet, time::Instant};
+
+use cluster_core::Observation;
+use cluster_datagram::Endpoint;
+
+use super::Detector;
+use crate::{
+    budget::Priority,
+    message::{Alert, Conclusion, NodeId, Target},
+    output::{Output, SuspicionEvent},
+    peer::GRACE_PERIOD,
+    peers::{WITNESSES, around},
+    probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS, Round},
+};
+
+/// Number of peers that are probed with a suspect. The search grows by this factor, so that a failure of many nodes
+/// takes few steps.
+const WIDENING: usize = 4;
+/// Maximum number of ports that are tested in an interval to verify the conclusions of others. Each test occupies a
+/// socket, and hundreds of machines can fail together.
+const VERIFIED_PORTS_MAX: u32 = 32;
+
+impl Detector {
+    /// Probes a peer, unless a probe runs. A peer that is not alive waits for the budget.
+    pub(super) fn probe(&mut self, id: NodeId, now: Instant) {
+        match self.peers.get(id) {
+            _ if self.probes.contains_key(&id) => {}
+            Some(peer) if peer.is_alive() => self.start_probe(id, Probe::new(Purpose::Check, now), now),
+            Some(_) => {
+                self.budget.enqueue(id);
+                self.budget.expect(id);
+            }
+            None => {}
+        }
+    }
+
+    /// Probes a peer without delay. The probe of a dead peer starts again, because it would end soon.
+    pub(crate) fn probe_again(&mut self, id: NodeId, now: Instant) {
+        if self.peers.dead().contains(&id) {
+            self.start_probe(id, Probe::new(Purpose::Contact(Priority::Urgent), now), now);
+        }
+        self.probe(id, now);
+        self.finish(now);
+    }
+
+    /// Whether the machine of a peer has answered the current probe.
+    pub(crate) fn has_reached_machine(&self, id: NodeId) -> bool {
+        self.probes.get(&id).is_some_and(Probe::has_port)
+    }
+
+    pub(super) fn start_probe(&mut self, id: NodeId, probe: Probe, now: Instant) {
+        self.budget.remove(id);
+        self.probes.insert(id, probe);
+        self.begin_round(id, 0, now);
+    }
+
+    /// Ends the current round of all probes, and starts the next one.
+    pub(super) fn run_round(&mut self, now: Instant) {
+        let usual = self.options.timeout / ROUNDS;
+        let grace_rounds = GRACE_PERIOD.as_micros() / usual.as_micros().max(1);
+        let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
+        self.silent_rounds = self.silent_rounds.saturating_add(1);
+        self.budget.begin_round();
+        let mut order = Vec::from_iter(self.probes.iter().map(|(id, it)| (it.priority(), it.round, *id)));
+        order.sort_unstable();
+        for (_, round, id) in order {
+            let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
+            if let Some(conclusion) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
+                self.end_probe(id, conclusion, now);
+                continue;
+            }
+            // The ack of a distant peer is not late yet.
+            if round == 0 && !probe.is_reported() && now <= probe.began + usual + peer.round_trip {
+                continue;
+            }
+            // That wait replaces the second direct round.
+            let next =
+                if round == 0 && peer.round_trip > usual { DIRECT_ROUNDS } else { round.saturating_add(1) };
+            if probe.take_widening() {
+                self.widen(id, now);
+            }
+            self.begin_round(id, next, now);
+        }
+        self.send_broadcasts();
+    }
+
+    fn end_probe(&mut self, id: NodeId, conclusion: Conclusion, now: Instant) {
+        let (Some(probe), Some(peer)) = (self.probes.remove(&id), self.peers.get_mut(id)) else { return };
+        if probe.has_port() && !peer.is_alive() {
+            peer.route.begin_port_search();
+        }
+        // Without witnesses, the local daemon may be the cause. The subscribers of an observer rely on its alert.
+        if peer.is_alive() && probe.is_witnessed() && (!probe.is_reported() || peer.observer == Some(self.id))
+        {
+            self.broadcasts.add_alert(Alert { target: id, conclusion });
+        }
+        if conclusion.liveness.is_dead() && peer.conclusion() != Some(conclusion) {
+            let (name, suspicion) = (peer.name.clone(), probe.suspicion.clone());
+            self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Confirmed, suspicion));
+            peer.suspicion = Some(Box::new(probe.suspicion));
+        }
+        self.conclude(id, conclusion, now);
+    }
+
+    /// Reports a peer that does not answer, if that is a change.
+    pub(super) fn conclude(&mut self, id: NodeId, conclusion: Conclusion, now: Instant) {
+        let Conclusion { liveness, incarnation } = conclusion;
+        let change = self.peers.update(id, |peer| peer.conclude(conclusion, now).then(|| peer.name.clone()));
+        if let Some(name) = change.flatten() {
+            let dead = Observation::Dead { conclusion: liveness, incarnation };
+            let observation = if liveness.is_dead() { dead } else { Observation::Unanswered };
+            self.outputs.push_back(Output::Observed(name, observation));
+        }
+    }
+
+    /// Probes the peers whose observers are suspects. If no daemon replies, these are all peers.
+    fn widen(&mut self, suspect: NodeId, now: Instant) {
+        let is_silent = self.silent_rounds >= ROUNDS;
+        let mut further = BTreeSet::new();
+        for id in around(self.peers.alive(), suspect).rev().filter(|id| !self.probes.contains_key(id)) {
+            let observer = self.peers.get(id).and_then(|peer| peer.observer);
+            let is_in_doubt = |it| further.contains(&it) || self.probes.contains_key(&it);
+            if is_silent || observer.is_some_and(is_in_doubt) {
+                further.insert(id);
+            }
+            if !is_silent && further.len() >= WIDENING {
+                break;
+            }
+        }
+        for id in further {
+            self.probe(id, now);
+        }
+    }
+
+    /// Begins a round of a probe, if the budget allows its pings.
+    fn begin_round(&mut self, id: NodeId, round: u32, now: Instant) {
+        let shares_machine = round > 0 && self.peers.shares_machine(id, self.name());
+        let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
+        let plan = probe.plan(round, peer, shares_machine);
+        let is_early = now < probe.sent_at + self.budget.retry_time(self.options.timeout);
+        if plan.is_some_and(|plan| (plan.can_wait && is_early) || !self.budget.spend(probe.priority())) {
+            return;
+        }
+        probe.round = round;
+        if peer.is_alive() && probe.is_suspicious() && !std::mem::replace(&mut probe.is_raised, true) {
+            let (name, suspicion) = (peer.name.clone(), probe.suspicion.clone());
+            self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Raised, suspicion));
+        }
+        if let Some(plan) = plan {
+            self.send_round(id, plan, now);
+        }
+    }
+
+    fn send_round(&mut self, id: NodeId, round: Round, now: Instant) {
+        let has_udp_failed = self.uses_tcp();
+        let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
+        let mut destinations = peer.route.destinations(self.options.port, round.search);
+        let Some(&address) = destinations.first() else { return };
+        probe.suspicion.pings += 1;
+        probe.sent_at = now;
+        if round.tests_port && (!probe.is_reported() || self.verified_ports < VERIFIED_PORTS_MAX) {
+            self.verified_ports += u32::from(probe.is_reported());
+            probe.suspicion.port_tests += 1;
+            self.outputs.push_back(Output::Connect(id, address));
+        }
+        let by_tcp =
+            round.by_tcp.max(usize::from(has_udp_failed && (peer.was_answering() || probe.has_port())));
+        let by_tcp = Vec::from_iter(destinations.iter().take(by_tcp).copied().map(Endpoint::tcp));
+        if round.has_witnesses && self.peers.alive().iter().any(|other| *other != id) {
+            let address = (peer.was_answering() && !probe.verifies_alert()).then_some(address);
+            self.requests.push(Target { id, address });
+        } else if round.has_witnesses && !matches!(probe.purpose, Purpose::Contact(_)) {
+            // In a cluster of two, further direct pings replace the witnesses.
+            destinations.extend([address; WITNESSES]);
+            probe.handle_nack(now, 0);
+        }
+        self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), now);
+    }
+}

@@ -1,0 +1,60 @@
+//! Round robins, which keep the traffic of an interval independent of the number of peers.
+
+use std::collections::BTreeSet;
+
+use crate::{message::NodeId, peers::around};
+
+/// Last peer of a round robin.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Turn(NodeId);
+
+/// One round robin for each set of peers.
+#[derive(Debug)]
+pub(super) struct Turns {
+    pub(super) observed: Turn,
+    pub(super) renewed: Turn,
+    pub(super) alive: Turn,
+    pub(super) dead: Turn,
+    pub(super) foreign_dead: Turn,
+    pub(super) unanswered: Turn,
+    pub(super) unwatched: Turn,
+    pub(super) frequent_machine: Turn,
+    pub(super) machine: Turn,
+}
+
+impl Turns {
+    /// Begins at the local node, so that the daemons choose different peers.
+    pub(super) fn new(local: NodeId) -> Self {
+        let turn = Turn(local);
+        Self {
+            observed: turn,
+            renewed: turn,
+            alive: turn,
+            dead: turn,
+            foreign_dead: turn,
+            unanswered: turn,
+            unwatched: turn,
+            frequent_machine: turn,
+            machine: turn,
+        }
+    }
+}
+
+impl Turn {
+    /// Returns the next peers, each at most once.
+    pub(super) fn take(&mut self, ids: &BTreeSet<NodeId>, count: usize) -> Vec<NodeId> {
+        self.take_if(ids, count, |_| true)
+    }
+
+    pub(super) fn take_if(
+        &mut self,
+        ids: &BTreeSet<NodeId>,
+        count: usize,
+        is_due: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
+        let all = around(ids, self.0).chain(ids.get(&self.0).copied());
+        let taken = Vec::from_iter(all.filter(|id| is_due(*id)).take(count));
+        self.0 = taken.last().copied().unwrap_or(self.0);
+        taken
+    }
+}

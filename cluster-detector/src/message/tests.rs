@@ -1,0 +1,68 @@
+use std::net::Ipv6Addr;
+
+use cluster_core::FAILURE_BYTES_MAX;
+use cluster_datagram::{DATAGRAM_BYTES_MAX, Sessions};
+
+use super::*;
+
+/// Returns a message of the node 7 with the revision `[1, 2]`. The bytes follow RFC 8949, appendix B.
+fn with_body(body: &[u8]) -> Vec<u8> {
+    [&[0xa3, 0, 7, 2, 0x82, 1, 2, 3], body].concat()
+}
+
+#[test]
+fn a_ping_has_the_documented_bytes() {
+    // [0, {0: {0: 9}}]
+    let bytes = with_body(&[0x82, 0, 0xa1, 0, 0xa1, 0, 9]);
+    let body = Some(Body::Ping(Ping { number: PingNumber(9), relay_to: None }));
+    let message =
+        Message { sender: NodeId(7), incarnation: None, revision: Revision { run: 1, number: 2 }, body };
+    assert_eq!((message.encode(), Message::decode(&bytes)), (bytes, Some(message)));
+}
+
+#[test]
+fn a_message_of_a_later_version_is_readable_and_unknown() {
+    // [23, {0: "x"}], alone and as a message of the guard.
+    let unknown = [0x82, 23, 0xa1, 0, 0x61, b'x'];
+    for body in [unknown.to_vec(), [&[0x82, 11, 0xa1, 0], &unknown[..]].concat()] {
+        assert!(!Message::decode(&with_body(&body)).unwrap().is_known());
+    }
+}
+
+#[test]
+fn an_unknown_result_is_no_death_and_does_not_hide_the_next_alert() {
+    // [6, {0: [{0: 4, 1: {0: 23}}, {0: 5, 1: {0: 1}}]}]
+    let bytes = with_body(&[0x82, 6, 0xa1, 0, 0x82, 0xa2, 0, 4, 1, 0xa1, 0, 23, 0xa2, 0, 5, 1, 0xa1, 0, 1]);
+    let Some(Body::Alerts(alerts)) = Message::decode(&bytes).unwrap().body else { panic!("no alerts") };
+    assert_eq!(Vec::from_iter(alerts.iter().map(|it| it.conclusion.liveness.is_dead())), [false, true]);
+}
+
+#[test]
+fn the_largest_messages_fit_in_a_datagram() {
+    let (id, number, incarnation) = (NodeId(u64::MAX), PingNumber(u64::MAX), Some(u64::MAX));
+    let revision = Revision { run: u32::MAX, number: u32::MAX };
+    let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
+    let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
+    let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX));
+    let description = Description { revision, observer: Some(id), ..Description::new(node, true) };
+    let mut digest = Digest::default();
+    digest.replace(3, 0, u64::MAX);
+    let from = Endpoint::tcp((Ipv6Addr::from(u128::MAX), u16::MAX).into());
+    let ack = Ack { ping: Ping { number, relay_to: Some(from) }, description, digest, is_subscribed: true };
+    let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation };
+    let targets = vec![Target { id, address: Some(from.address) }; ITEMS_MAX];
+    for body in [
+        Body::IndirectAck { ack, from },
+        Body::Alerts(vec![Alert { target: id, conclusion }; ITEMS_MAX]),
+        Body::PingRequest(PingRequest { number, targets, transport: from.transport }),
+        Body::Nack(Nack {
+            number,
+            opinions: vec![Opinion { target: id, conclusion: Some(conclusion) }; ITEMS_MAX],
+        }),
+    ] {
+        let message = Message { sender: id, incarnation, revision, body: Some(body) };
+        assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
+        let bytes = message.encode().len() + Sessions::OVERHEAD_BYTES;
+        assert!(bytes <= DATAGRAM_BYTES_MAX, "{bytes}");
+    }
+}

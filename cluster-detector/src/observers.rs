@@ -1,0 +1,55 @@
+//! Choice of the peers that the local daemon pings in each interval.
+//!
+//! Each peer names its observer. The local daemon receives the alerts of all its members, so it can rely on an
+//! observer that is a living member. It has to ping the ends of these chains, and one peer of each ring, because a
+//! ring can die as a whole.
+//!
+//! ```text
+//! equal lists         local ─► a ─► b ─► c ─► local      "─►" means "observes"
+//! another tier        local ─► x ─► y ─► z ─► x
+//! ```
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::successors,
+};
+
+use crate::{message::NodeId, peers::Peers};
+
+/// Returns the living peers whose death no other member would report to the node `local`.
+pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
+    let mut observed = BTreeSet::new();
+    // Each visited peer, with the first peer of its walk.
+    let mut visited = BTreeMap::new();
+    for first in peers.alive().iter().copied() {
+        let mut id = first;
+        let end = loop {
+            if let Some(walk) = visited.get(&id) {
+                break (*walk == first).then(|| choose_in_ring(local, id, peers));
+            }
+            visited.insert(id, first);
+            let observer = peers.get(id).and_then(|peer| peer.observer);
+            match observer.and_then(|next| Some((next, peers.get(next)?))) {
+                Some((next, peer)) if peer.is_alive() && !peer.has_left => id = next,
+                // The first probe of the observer ends soon. More pings would only delay it.
+                Some((_, peer)) if peer.liveness().is_none() && peer.is_expected => break None,
+                _ => break Some(id),
+            }
+        };
+        observed.extend(end);
+    }
+    observed
+}
+
+/// Returns a peer of the ring that contains `first`. Each daemon chooses another one, to spread the load.
+fn choose_in_ring(local: NodeId, first: NodeId, peers: &Peers) -> NodeId {
+    let ring = successors(Some(first), |id| peers.get(*id)?.observer.filter(|next| *next != first));
+    ring.min_by_key(|id| id.0.wrapping_mul(local.0 | 1)).unwrap_or(first)
+}
+
+/// Whether a peer has lost its observer, and will name another one if it lives. All its members notice that, and their
+/// pings together would overload it.
+pub(crate) fn is_between_observers(id: NodeId, peers: &Peers) -> bool {
+    let is_lost = |observer| peers.get(observer).is_some_and(|it| it.is_dead() || it.has_left);
+    peers.ring().contains(&id) && peers.get(id).is_some_and(|peer| peer.observer.is_none_or(is_lost))
+}

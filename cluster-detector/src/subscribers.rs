@@ -1,0 +1,39 @@
+//! Daemons that receive the news of the local daemon, and are not among its living members.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use cluster_datagram::{Endpoint, Transport};
+
+/// Time for which a ping subscribes its sender. In this time, a daemon renews 5,000 subscriptions.
+const LEASE: Duration = Duration::from_mins(3);
+/// Maximum number of subscribers. Further ones find the changes with the digest.
+const SUBSCRIBERS_MAX: usize = 8_192;
+
+/// Subscribers, each with the end of its lease.
+#[derive(Debug, Default)]
+pub(crate) struct Subscribers(BTreeMap<Endpoint, Instant>);
+
+impl Subscribers {
+    /// Adds or renews a subscriber. An idle TCP connection ends, so it cannot subscribe.
+    pub(crate) fn insert(&mut self, subscriber: Endpoint, now: Instant) {
+        let has_room = self.0.len() < SUBSCRIBERS_MAX || self.0.contains_key(&subscriber);
+        if has_room && subscriber.transport == Transport::Udp {
+            self.0.insert(subscriber, now + LEASE);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, subscriber: Endpoint) {
+        self.0.remove(&subscriber);
+    }
+
+    pub(crate) fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, end| now < *end);
+    }
+
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+        self.0.keys().copied()
+    }
+}
