@@ -316,12 +316,10 @@ impl Node {
     }
 
     /// Removes the mark of [`Node::with_unauthenticated`], and returns whether it was set.
-    #[cfg(feature = "membership")]
     pub(crate) fn take_unauthenticated(&mut self) -> bool {
         self.take_entry(UNAUTHENTICATED).is_some()
     }
 
-    #[cfg(feature = "membership")]
     fn take_entry(&mut self, taken: &str) -> Option<String> {
         let value = self.entries().filter(|(key, _)| *key == taken).last()?.1.to_owned();
         let others = self.entries().filter(|(key, _)| *key != taken).map(|(key, value)| (key.into(), value));

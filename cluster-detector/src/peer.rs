@@ -38,7 +38,7 @@ pub(crate) struct Peer {
     pub(crate) daemon_state: Option<Liveness>,
     /// Evidence for the death of the peer.
     pub(crate) suspicion: Option<Box<Suspicion>>,
-    /// Witness that has passed on the last indirect answer of a living peer. In a partial partition, few others can.
+    /// Witness that has passed on the last ack of a living peer. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
     /// Start that the liveness is about, and whether that start has announced that it left.
     pub(crate) incarnation: Option<u64>,

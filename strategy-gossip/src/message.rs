@@ -20,6 +20,7 @@
 //!   119 7 "members"            109 00000004 U32    heartbeat: number of members that the sender knows
 //!   119 7 "unicast"            109 00000002 U16    heartbeat: port at which the sender needs heartbeats by unicast
 //!   119 9 "monitored"          109 00000000        heartbeat: the sender needs no frequent heartbeats
+//!   119 6 "newest"             109 00000008 U64    heartbeat: incarnation of the node that has joined the sender last
 //!
 //!   119 2 "to"                 109 LLLLLLLL NAME   request: node that has to answer; page: node that requested it
 //!   119 5 "after"              109 LLLLLLLL NAME   last name before the page; empty for the first page
@@ -91,12 +92,14 @@ pub(crate) struct Heartbeat {
     pub(crate) port: Option<NonZeroU16>,
     /// [`LocalNode::monitored`] of the sender. Without it, the sender needs frequent heartbeats.
     pub(crate) monitored: bool,
+    /// Incarnation of the node that has joined the sender last. It reveals a missed join, as in a partition.
+    pub(crate) newest: Option<u64>,
 }
 
 impl Heartbeat {
     /// Creates a heartbeat without the values that only daemons send.
     pub(crate) fn of_libcluster(node: Node) -> Self {
-        Self { node, interval: None, members: 0, port: None, monitored: false }
+        Self { node, interval: None, members: 0, port: None, monitored: false, newest: None }
     }
 }
 
@@ -181,6 +184,9 @@ impl<'a> Message<'a> {
                 }
                 if let Some(port) = heartbeat.port {
                     map.binary("unicast", &port.get().to_be_bytes());
+                }
+                if let Some(newest) = heartbeat.newest {
+                    map.binary("newest", &newest.to_be_bytes());
                 }
                 if heartbeat.monitored {
                     map.binary("monitored", &[]);
@@ -285,6 +291,7 @@ struct Fields<'a> {
     members: Option<u32>,
     port: Option<u16>,
     monitored: Option<[u8; 0]>,
+    newest: Option<u64>,
     to: Option<&'a str>,
     after: Option<&'a str>,
     nodes: Option<&'a [u8]>,
@@ -316,6 +323,7 @@ impl<'a> Fields<'a> {
             (_, b"members") => self.members.replace(u32::from_be_bytes(array(reader)?)).is_some(),
             (_, b"unicast") => self.port.replace(u16::from_be_bytes(array(reader)?)).is_some(),
             (_, b"monitored") => self.monitored.replace(array(reader)?).is_some(),
+            (_, b"newest") => self.newest.replace(u64::from_be_bytes(array(reader)?)).is_some(),
             (_, b"to") => self.to.replace(text(reader)?).is_some(),
             (_, b"after") => self.after.replace(text(reader)?).is_some(),
             (_, b"nodes") => self.nodes.replace(reader.binary()?).is_some(),
@@ -342,6 +350,7 @@ impl<'a> Fields<'a> {
                 members: self.members.unwrap_or_default(),
                 port: self.port.and_then(NonZeroU16::new),
                 monitored: self.monitored.is_some(),
+                newest: self.newest,
             }),
             Kind::Listening => Content::Listening,
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),

@@ -516,7 +516,10 @@ impl Protocol {
         let (interval, members) = (Some(self.interval()), self.peers.members());
         let port = self.has_seeds.then_some(self.advertised_port);
         let monitored = self.monitoring.is_announced();
-        let heartbeat = |node| Content::Heartbeat(Heartbeat { node, interval, members, port, monitored });
+        // Frequent heartbeats repair a missed join by themselves.
+        let newest = if self.is_rare() { self.peers.newest } else { None };
+        let heartbeat =
+            |node| Content::Heartbeat(Heartbeat { node, interval, members, port, monitored, newest });
         self.record.clone().map_or(Content::Listening, heartbeat)
     }
 

@@ -48,7 +48,14 @@ pub(crate) fn record(local: &LocalNode) -> Result<Option<Node>, TooLarge> {
 
 fn largest_heartbeat(node: Node) -> Content<'static> {
     let (interval, port) = (Some(Duration::MAX), NonZeroU16::new(1));
-    Content::Heartbeat(Heartbeat { node, interval, members: u32::MAX, port, monitored: true })
+    Content::Heartbeat(Heartbeat {
+        node,
+        interval,
+        members: u32::MAX,
+        port,
+        monitored: true,
+        newest: Some(u64::MAX),
+    })
 }
 
 impl TooLarge {
@@ -101,7 +108,7 @@ mod tests {
         }
         assert_eq!(
             record(&local(1_500)).unwrap_err().to_string(),
-            "the heartbeat would have 1777 bytes, but a datagram has at most 1200: the name takes 12, the name of \
+            "the heartbeat would have 1798 bytes, but a datagram has at most 1200: the name takes 12, the name of \
              the cluster 4, addresses 13, attributes 1513 (`notes` alone 1505); shorten them under [node]"
         );
     }

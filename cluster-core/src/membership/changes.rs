@@ -18,7 +18,7 @@ use crate::{
     member::{Member, MemberState},
     name::NodeName,
     node::Node,
-    observation::Observation,
+    observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
     time::Now,
 };
@@ -90,6 +90,11 @@ impl Membership {
         if !is_watched {
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
+        if let Some(Observation::Dead { conclusion: Liveness::Unreachable | Liveness::Frozen, .. }) =
+            observation
+        {
+            self.expire_overruled(name, &record, now);
+        }
         let heartbeats =
             self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat());
         let has_heartbeats = heartbeats.clone().next().is_some();
@@ -120,6 +125,17 @@ impl Membership {
         self.releases.reschedule(name, None, record.poll_timeout());
         self.records.insert(name.clone(), record);
         recovery
+    }
+
+    /// Drops an ignored heartbeat of another incarnation, which would revive the member. A real one is repeated.
+    fn expire_overruled(&mut self, name: &NodeName, record: &Record, now: Now) {
+        for topology in self.topologies.values_mut() {
+            let report = topology.get(name);
+            if report.is_some_and(|it| record.overrules(it) && it.node().incarnation() > record.incarnation())
+            {
+                topology.expire_heartbeat(name, now);
+            }
+        }
     }
 
     /// Rule 9, when the failure detector stops watching a member: its last result replaces the last heartbeat.

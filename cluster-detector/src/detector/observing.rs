@@ -1,6 +1,6 @@
 //! The regular pings of the local daemon, and the choice of its own observer.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Detector, PROBE_INTERVAL};
 use crate::{
@@ -17,6 +17,8 @@ const OBSERVED_MAX: usize = 64;
 const SUBSTITUTES: usize = 6;
 /// Intervals in which all subscriptions are renewed. Linux's connection tracking drops an idle UDP flow after 30 s.
 const RENEWAL_INTERVALS: usize = 40;
+/// Shortest time between two renewals at a peer that answers through witnesses.
+const INDIRECT_RENEWAL: Duration = Duration::from_secs(10);
 /// Maximum number of renewals in one interval.
 const RENEWALS_MAX: usize = 16;
 /// Intervals without a ping of the observer that show that it has missed one.
@@ -36,7 +38,19 @@ impl Detector {
             !is_between_observers(*id, &self.peers)
                 || self.random.usize(..self.peers.ring().len()) < SUBSTITUTES
         });
-        due.extend(self.turns.renewed.take(renewed, renewed.len().div_ceil(intervals).min(RENEWALS_MAX)));
+        // Across a broken link, each renewal needs witnesses, and subscribes to nothing.
+        let is_due = |id| {
+            self.peers.get(id).is_some_and(|it| {
+                it.witness.is_none()
+                    || it.route.may_lack_udp()
+                    || it.answered_at < now.checked_sub(INDIRECT_RENEWAL)
+            })
+        };
+        due.extend(self.turns.renewed.take_if(
+            renewed,
+            renewed.len().div_ceil(intervals).min(RENEWALS_MAX),
+            is_due,
+        ));
         for id in due {
             self.probe(id, now);
         }

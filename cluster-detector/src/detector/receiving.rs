@@ -143,7 +143,7 @@ impl Detector {
         // The peer may not know the address of the local node either.
         further.extend((witness.is_some() && !peer.is_alive()).then_some(from));
         let (was_unreachable, ends_probe) = (peer.is_unreachable(), probe.is_some());
-        (peer.answered_at, peer.witness) = (Some(sent_at), witness.or(peer.witness));
+        (peer.answered_at, peer.witness) = (Some(sent_at), witness);
         if ends_probe {
             peer.add_round_trip(now.saturating_duration_since(sent_at), self.options.timeout);
             self.budget.add_round_trip(now.saturating_duration_since(sent_at));
@@ -157,7 +157,7 @@ impl Detector {
         self.budget.remove(id);
         self.ping(further, now);
         self.describe(ack.description);
-        self.compare_digest(id, ack.digest);
+        self.compare_digest(id, ack.digest, now);
         if was_unreachable {
             self.handle_return(now);
         }

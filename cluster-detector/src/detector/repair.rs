@@ -28,8 +28,9 @@ impl Detector {
         let count = if self.peers.ring().is_empty() { FOREIGN_PINGS_MAX } else { 1 };
         if let Some((partner, digest)) = self.disagreement.take()
             && !self.is_forming()
+            && !self.digests().contains(&digest)
         {
-            self.find_difference(partner, digest, count, now);
+            self.find_differences(partner, count, now);
         }
         let is_foreign = |id| {
             self.peers.get(id).is_some_and(|it| it.is_described() && it.subscription == Subscription::None)
@@ -45,7 +46,7 @@ impl Detector {
     }
 
     /// Handles the digest in an ack. Only one observed peer counts, if possible the predecessor in the ring.
-    pub(super) fn compare_digest(&mut self, id: NodeId, digest: Digest) {
+    pub(super) fn compare_digest(&mut self, id: NodeId, digest: Digest, now: Instant) {
         let rank = |id: &&NodeId| {
             (
                 self.peers.get(**id).is_none_or(|it| it.observer != Some(self.id)),
@@ -53,8 +54,14 @@ impl Detector {
             )
         };
         let partner = self.observed.iter().min_by_key(rank);
-        if partner == Some(&id) {
-            self.disagreement = (!self.digests().contains(&digest)).then_some((id, digest));
+        let own = self.digests();
+        if partner != Some(&id) || own.contains(&digest) {
+            return;
+        }
+        let disputed = self.peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(digest, id.0)));
+        match disputed {
+            Some(disputed) if disputed != id => self.probe(disputed, now),
+            _ => self.disagreement = Some((id, digest)),
         }
     }
 
@@ -65,16 +72,8 @@ impl Detector {
         [with_local, self.peers.digest()]
     }
 
-    /// Probes the peer in which two digests differ. If there are several, all peers take turns, as in SWIM.
-    fn find_difference(&mut self, partner: NodeId, other: Digest, count: usize, now: Instant) {
-        let own = self.digests();
-        if own.contains(&other) {
-            return;
-        }
-        let disputed = self.peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(other, id.0)));
-        if let Some(id) = disputed {
-            return self.probe(id, now);
-        }
+    /// Handles digests that differ in several peers. All peers take turns, as in SWIM.
+    fn find_differences(&mut self, partner: NodeId, count: usize, now: Instant) {
         for id in self.turns.alive.take(self.peers.alive(), count) {
             self.probe(id, now);
         }

@@ -99,6 +99,7 @@ fn contents() -> impl Strategy<Value = Content<'static>> {
                     members,
                     port: NonZeroU16::new(port),
                     monitored,
+                    newest: monitored.then(|| members.into()),
                 })
             }
         ),

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use cluster_sdk::NodeName;
 
+use crate::message::Heartbeat;
+
 /// First and longest time after which a node requests the member list again, if other nodes still know more
 /// members. The time doubles. The first list may be incomplete, because its source is new too, or is overloaded.
 pub(super) const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -27,6 +29,8 @@ const ATTEMPTS_MAX: u32 = 10;
 pub(super) struct Fetch {
     /// Number of members that another node knows.
     pub(super) members: u32,
+    /// [`Heartbeat::newest`] of that node.
+    pub(super) newest: Option<u64>,
     /// That node. It receives the requests until one is not answered.
     pub(super) source: Option<NodeName>,
     /// Last name that was received.
@@ -36,10 +40,11 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    pub(super) fn new(now: Instant, source: NodeName, members: u32, random: &mut fastrand::Rng) -> Self {
+    pub(super) fn new(now: Instant, heartbeat: &Heartbeat, random: &mut fastrand::Rng) -> Self {
         Self {
-            members,
-            source: Some(source),
+            members: heartbeat.members,
+            newest: heartbeat.newest,
+            source: Some(heartbeat.node.name().clone()),
             after: String::new(),
             due: soon(now, FIRST_REQUEST_WAIT, random),
             attempts: 0,

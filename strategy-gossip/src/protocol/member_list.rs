@@ -25,23 +25,29 @@ const REQUESTED_PAGES_MAX: usize = 32;
 const PAGES_PER_SECOND_MAX: u32 = 500;
 
 impl Protocol {
-    /// Starts to request the member list, if the sender of the heartbeat knows more members.
+    /// Starts to request the member list, if the sender of the heartbeat knows further members.
     pub(super) fn fetch_if_behind(&mut self, now: Instant, heartbeat: &Heartbeat) {
-        if self.fetch.is_none() && !is_watcher(heartbeat.node.name()) && self.knows_fewer(heartbeat.members) {
-            let earliest = self.fetched_at.map_or(now, |at| now.max(at + self.fetch_interval));
+        let knows_fewer = self.knows_fewer(heartbeat.members);
+        if self.fetch.is_none()
+            && !is_watcher(heartbeat.node.name())
+            && (knows_fewer || self.has_missed(heartbeat.newest))
+        {
+            // The newest node may only be on its way. The random part spreads the requests of all that have missed it.
+            let soon =
+                if knows_fewer { now } else { now + FETCH_INTERVAL_MIN.mul_f64(0.5 + self.random.f64()) };
+            let earliest = self.fetched_at.map_or(soon, |at| soon.max(at + self.fetch_interval));
             let is_repeated = self.fetched_at.is_some_and(|at| now < at + 2 * FETCH_INTERVAL_MAX);
             self.fetch_interval = if is_repeated {
                 FETCH_INTERVAL_MAX.min(2 * self.fetch_interval)
             } else {
                 FETCH_INTERVAL_MIN
             };
-            self.fetch = Some(Fetch::new(
-                earliest,
-                heartbeat.node.name().clone(),
-                heartbeat.members,
-                &mut self.random,
-            ));
+            self.fetch = Some(Fetch::new(earliest, heartbeat, &mut self.random));
         }
+    }
+
+    fn has_missed(&self, newest: Option<u64>) -> bool {
+        newest.is_some_and(|it| it != self.local.incarnation && !self.peers.has_incarnation(it))
     }
 
     /// Whether the local node knows clearly fewer members than another one.
@@ -61,7 +67,7 @@ impl Protocol {
     }
 
     pub(super) fn handle_page(&mut self, now: Instant, page: &Page<'_>) {
-        let mut last = None;
+        let (mut last, before) = (None, self.peers.members());
         let members = self.peers.members().max(self.fetch.as_ref().map_or(0, |fetch| fetch.members));
         for (record, heartbeat) in page.nodes.iter().zip(&page.heartbeats) {
             let Ok(node) = record.to_node() else { return };
@@ -82,6 +88,10 @@ impl Protocol {
             }
             last = Some(node);
         }
+        // The back-off is for lists that bring nothing new.
+        if self.peers.members() > before {
+            self.fetch_interval = FETCH_INTERVAL_MIN;
+        }
         let Some(fetch) = &mut self.fetch else { return };
         let is_own_request = self.local.name.as_ref().is_some_and(|name| name.as_str() == page.to);
         if let Some(last) = last {
@@ -97,10 +107,10 @@ impl Protocol {
     /// Returns a request for the next page of the member list and its recipients, if one is due.
     pub(super) fn poll_request(&mut self, now: Instant) -> Option<(Content<'static>, Recipients)> {
         let fetch = self.fetch.as_mut().filter(|fetch| now >= fetch.due)?;
-        let (members, is_over) = (fetch.members, !fetch.attempt(now));
+        let (members, newest, is_over) = (fetch.members, fetch.newest, !fetch.attempt(now));
         let (after, source) = (fetch.after.clone(), fetch.source.clone());
         // Heartbeats may have arrived from all other members in the meantime.
-        if is_over || (after.is_empty() && !self.knows_fewer(members)) {
+        if is_over || (after.is_empty() && !self.knows_fewer(members) && !self.has_missed(newest)) {
             self.fetch = None;
             self.fetched_at = is_over.then_some(now).or(self.fetched_at);
             return None;

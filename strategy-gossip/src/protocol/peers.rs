@@ -4,7 +4,7 @@
 //! are reported immediately.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     hash::{BuildHasher, RandomState},
     net::{IpAddr, Ipv4Addr},
     num::NonZeroU16,
@@ -85,8 +85,10 @@ pub(super) struct Peers {
     left: usize,
     /// Names by machine, except for the local machine.
     hosts: HashMap<Ipv4Addr, Vec<NodeName>>,
-    /// Hashes of all names since the start.
-    names: HashSet<u64>,
+    /// Hashes of all names since the start, each with its last incarnation.
+    names: HashMap<u64, Option<u64>>,
+    /// See [`Heartbeat::newest`].
+    pub(super) newest: Option<u64>,
     /// Names that must be reported, each once.
     pending: Vec<NodeName>,
     /// Whether one of them has changed.
@@ -143,7 +145,8 @@ impl Peers {
             has_had_node: false,
             left: 0,
             hosts: HashMap::new(),
-            names: HashSet::new(),
+            names: HashMap::new(),
+            newest: None,
             pending: Vec::new(),
             has_change: false,
             reported_at: None,
@@ -223,8 +226,9 @@ impl Peers {
         update
     }
 
-    /// Handles a node in the member list of another daemon. Only a new name is added: a node that is silent
-    /// here must return with its own heartbeat, or a broken link would make it flap.
+    /// Handles a node in the member list of another daemon. Only a new name is added, or a later incarnation
+    /// of a node that has ended. A node that is silent here
+    /// must return with its own heartbeat, or a broken link would make it flap.
     ///
     /// The node may have died since its last heartbeat. If it `needs_proof`, it is not ready until its own
     /// heartbeat or its answer to the failure detector arrives.
@@ -241,7 +245,9 @@ impl Peers {
         else {
             return;
         };
-        if self.names.contains(&self.hasher.hash_one(name))
+        let has_ended = self.peers.get(name).is_none_or(|peer| peer.has_left);
+        let is_new = |known: &Option<u64>| needs_proof && has_ended && *known < incarnation;
+        if !self.names.get(&self.hasher.hash_one(name)).is_none_or(is_new)
             || self.make_room(now, name, heartbeat.from).is_err()
         {
             return;
@@ -360,6 +366,11 @@ impl Peers {
         self.peers.get(name).map(|peer| (peer.from, peer.port))
     }
 
+    /// Whether this is the last incarnation of any name.
+    pub(super) fn has_incarnation(&self, incarnation: u64) -> bool {
+        self.newest == Some(incarnation) || self.names.values().any(|known| *known == Some(incarnation))
+    }
+
     /// Returns a random daemon.
     pub(super) fn any_daemon(&self, random: &mut fastrand::Rng) -> Option<&NodeName> {
         let daemons: Vec<_> = self.peers.values().filter(|peer| peer.is_daemon()).collect();
@@ -464,7 +475,10 @@ impl Peers {
         self.has_change = true;
         self.has_had_node |= !peer.has_left && !is_watcher(&name);
         self.left += usize::from(peer.has_left);
-        self.names.insert(self.hasher.hash_one(&name));
+        let known = self.names.insert(self.hasher.hash_one(&name), peer.incarnation);
+        if peer.is_daemon() && known != Some(peer.incarnation) {
+            self.newest = peer.incarnation;
+        }
         if !peer.from.is_loopback() {
             self.hosts.entry(peer.from).or_default().push(name.clone());
         }
@@ -484,7 +498,7 @@ impl Peers {
 
     /// Makes room for a new name. It first replaces a node on the same machine that has left or is silent.
     fn make_room(&mut self, now: Instant, name: &NodeName, from: Ipv4Addr) -> Result<(), PeerUpdate> {
-        if self.names.len() >= self.names_max && !self.names.contains(&self.hasher.hash_one(name)) {
+        if self.names.len() >= self.names_max && !self.names.contains_key(&self.hasher.hash_one(name)) {
             return Err(PeerUpdate::OverNamesMax);
         }
         if self.peers.len() >= PEERS_MAX {

@@ -208,6 +208,37 @@ fn a_flapping_member_that_dies_during_its_delay_is_never_up() {
     }
 }
 
+#[test]
+fn a_link_that_is_broken_from_the_start_costs_few_datagrams() {
+    let mut cluster = Detectors::new(1, 6);
+    cluster.blocked.extend([(0, 1), (1, 0)]);
+    cluster.restore(0);
+    cluster.run_for(ms(10_000));
+    cluster.sent = 0;
+    cluster.run_for(ms(60_000));
+    assert!(cluster.agrees() && cluster.sent <= 5 * 6 * 60, "{}", cluster.sent);
+}
+
+/// Both sides have the same number of members, and a heartbeat of each node follows only after 100 s.
+#[test]
+#[ignore = "make sim-small"]
+fn sim_nodes_that_join_during_a_partition_are_found_soon_after_it() {
+    let multicast = Options { config: Config::default(), ..seeded() };
+    for options in [Options { detects: true, ..Options::default() }, multicast, seeded()] {
+        let mut cluster = Cluster::new(1, NODES, options);
+        cluster.run_for(ms(30_000));
+        cluster.stop(1);
+        cluster.stop(NODES - 1);
+        cluster.run_for(ms(1_000));
+        cluster.split(NODES / 2);
+        cluster.start(1);
+        cluster.start(NODES - 1);
+        cluster.run_for(ms(45_000));
+        cluster.heal();
+        println!("{:?}", cluster.run_until(ms(15_000), Cluster::agrees));
+    }
+}
+
 /// The second daemon has the name of the member, and lacks the secret of the failure detector.
 #[test]
 fn plain_gossip_neither_replaces_nor_removes_a_member_that_answers() {
@@ -234,18 +265,34 @@ fn plain_gossip_neither_replaces_nor_removes_a_member_that_answers() {
     assert_eq!(cluster.state(0, 1), Some(MemberState::Up));
 }
 
+#[test]
+fn an_ignored_heartbeat_does_not_revive_a_member_that_dies_later() {
+    let mut cluster = Cluster::new(1, 3, Options { detects: true, ..Options::default() });
+    cluster.run_for(ms(20_000));
+    cluster.options.detects = false;
+    let namesake = cluster.add("n2@h");
+    cluster.start(namesake);
+    cluster.run_for(ms(1_000));
+    cluster.cut_power(namesake);
+    cluster.cut_power(2);
+    cluster.run_for(ms(3_000));
+    assert_eq!(cluster.state(0, 2), Some(MemberState::Down));
+}
+
 /// Returns the datagrams of one restart for each node, without those at rest. It counts all daemons, also the new one.
 fn cost_of_a_restart(size: usize) -> f64 {
     const RESTARTS: usize = 3;
     // Heartbeats are rarer in large clusters, so the first ones of a new node take longer.
-    let period = ms(20_000) * u32::try_from(size.div_ceil(100)).unwrap();
+    let period = ms(10_000) * (1 + u32::try_from(size.div_ceil(100)).unwrap());
     let mut cluster = Cluster::new(1, 0, seeded());
     for host in 0..size {
         cluster.add(&format!("n{host}@h"));
         cluster.start(host);
-        cluster.run_for(ms(20));
+        if host % 10 == 0 {
+            cluster.run_for(ms(100));
+        }
     }
-    cluster.run_for(period * 2);
+    cluster.run_for(period);
     let mut count = |restarts: usize| {
         let received = |cluster: &Cluster| (0..size).map(|host| cluster.received(host)).sum::<u64>() as f64;
         let (before, end) = (received(&cluster), cluster.now() + period + ms(2_000) * 3);
