@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import end_with_parent, now, spawn
+from name_server import QUERY, NameServer
 from network import Network, address
 from setups import ROOT
 
@@ -36,6 +37,8 @@ class Variant:
     delay: tuple[float, float] | None = None
     # Each node sends about 10 messages per second to each other node.
     message_bytes: int = 100
+    # Whether the source is a DNS server instead of gossip.
+    has_dns: bool = False
 
 
 def build(directory, program):
@@ -62,8 +65,9 @@ class Mesh:
     def __init__(self, variant, directory, log):
         self.variant, self.directory, self.log = variant, directory, log
         self.nodes = range(variant.size)
-        self.names = [f"n{node}@{address(node)}" for node in self.nodes]
-        self.network = Network(variant.size)
+        self.names = [f"shop@{address(node)}" for node in self.nodes]
+        self.network = Network(variant.size + variant.has_dns)
+        self.dns = NameServer(self.network, variant.size, directory) if variant.has_dns else None
         self.processes, self.replies, self.losses, self.lines = {}, {}, [], []
         self.requests = itertools.count()
         for node, machine in enumerate(self.network.machines):
@@ -87,9 +91,11 @@ class Mesh:
                 command, cwd=self.directory, start_new_session=True, preexec_fn=end_with_parent, **pipes
             )
         threading.Thread(target=self.read, args=(node, process), daemon=True).start()
+        gossip = "[{topologies, [{lab, [{strategy, authenticated_gossip}]}]}]"
+        source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]' if self.dns else gossip
         joins = {
-            "guarded": f"join([{{disconnect_after, {self.variant.disconnect_after}}}])",
-            "unguarded": "join(true)",
+            "guarded": f"join([{{disconnect_after, {self.variant.disconnect_after}}}], {source})",
+            "unguarded": f"join(true, {source})",
             "plain": f"join_without_package({self.names})",
         }
         if (reply := self.call(node, f"netsplit_node:{joins[kind]}")) != "true":
@@ -97,6 +103,11 @@ class Mesh:
 
     def send_traffic(self, nodes):
         self.call_all(nodes, f"netsplit_node:send({self.names}, {self.variant.message_bytes})")
+
+    def stop(self, node):
+        """Stops a node as a deployment does."""
+        self.processes[node].terminate()
+        self.processes.pop(node).wait()
 
     def kill(self, node):
         if process := self.processes.pop(node, None):
@@ -136,7 +147,7 @@ class Mesh:
         self.note(f"cut from {senders} to {receivers}")
 
     def isolate(self, nodes):
-        others = [node for node in self.nodes if node not in nodes]
+        others = [node for node in self.network.nodes if node not in nodes]
         self.cut(nodes, others)
         self.cut(others, nodes)
 

@@ -1,7 +1,7 @@
 %% An Erlang node of netsplits.py. It evaluates each line `ID EXPRESSIONS` of its standard input, and prints
 %% `reply ID RESULT`. It also prints `nodedown NODE REASON`.
 -module(netsplit_node).
--export([main/0, join/1, join_without_package/1, send/2, is_complete/1, uses_global/0, daemon/0]).
+-export([main/0, join/2, is_member/1, join_without_package/1, send/2, is_complete/1, uses_global/0, daemon/0]).
 
 main() ->
     register(sink, spawn(fun Drain() -> receive _ -> Drain() end end)),
@@ -12,6 +12,8 @@ read() ->
     case io:get_line("") of
         eof ->
             halt();
+        {error, terminated} ->
+            ok;
         Line ->
             [Id, Text] = string:split(string:trim(Line), " "),
             spawn(fun() -> io:format(user, "reply ~s ~0tp~n", [Id, try evaluate(Text) catch _:Reason -> Reason end]) end),
@@ -30,11 +32,15 @@ print_losses() ->
     end,
     print_losses().
 
-%% Starts the package with options of the failure detector.
-join(Detector) ->
+%% Starts the package with options of the failure detector, and with the options of a source.
+join(Detector, Source) ->
+    ok = application:set_env([{cluster_host, [{failure_detector, Detector} | Source]}], [{persistent, true}]),
     {ok, _} = application:ensure_all_started(cluster_host),
-    {ok, Pid} = cluster_host:start_link([{failure_detector, Detector}, {topologies, [{lab, [{strategy, authenticated_gossip}]}]}]),
-    unlink(Pid).
+    true.
+
+%% Returns whether a node is a member.
+is_member(Node) ->
+    lists:member(Node, [Name || #{name := Name} <- cluster_host:members()]).
 
 %% Connects the nodes again and again, as the strategies of libcluster do.
 join_without_package(Nodes) ->

@@ -2,18 +2,20 @@
 
 Each node sends to each other node all the time. A run causes one fault, ends it, and waits until all nodes are
 connected and `global` works. It fails if two healthy nodes have lost their connection. The variants run at the same
-time, with the Erlang on the PATH. The exit code is 1 if a run fails.
+time, with the Erlang and the CoreDNS on the PATH. The exit code is 1 if a run fails.
 """
 
 import argparse
 import multiprocessing
 import os
 import random
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections import defaultdict
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -24,6 +26,9 @@ from setups import DETECTOR_PORT, ROOT
 # Erlang's tick needs at least 45 s.
 CLOSING_SECONDS_MAX = 30
 HEALING_SECONDS_MAX = 100
+# Goal for the time until `nodedown`, as a ratio to the death of a listed node. A median needs several runs.
+CLOSING_RATIO_MAX = 1.25
+RATIO_RUNS_MIN = 3
 PRINTED_LOG_BYTES_MAX = 12_000
 # The headers of IPv4 and TCP, with timestamps.
 ACKNOWLEDGEMENT_BYTES = 52
@@ -33,15 +38,16 @@ VARIANTS = {
     "tls": Variant("TLS, full connections", has_tls=True, message_bytes=50_000),
     "delay": Variant("Round trips of 80 to 120 ms", delay=(0.04, 0.06)),
     "large": Variant("20 nodes", size=20),
+    "dns": Variant("DNS, `disconnect_after: 3_000`", disconnect_after=3000, has_dns=True),
 }
 FAULTS = {}
 
 
-def fault(label):
-    """Registers a function that causes a fault, and ends it."""
+def fault(label, needs_dns=False, extra_seconds=0):
+    """Registers a function that causes a fault, and ends it. Its closing may take `extra_seconds` beyond the goal."""
 
     def register(function):
-        function.label = label
+        function.label, function.needs_dns, function.extra_seconds = label, needs_dns, extra_seconds
         FAULTS[function.__name__] = function
         return function
 
@@ -55,7 +61,7 @@ class Run:
         self.mesh = mesh
         self.candidates = random.sample(mesh.nodes, len(mesh.nodes))
         self.victims, self.problems = [], []
-        self.began, self.closed_at = now(), None
+        self.closing_seconds = None
         # Time until the vote, if the machine is cut off.
         self.vote_seconds = 1.1 + mesh.variant.disconnect_after / 1000
 
@@ -69,10 +75,42 @@ class Run:
         return [node for node in self.mesh.nodes if node not in self.victims]
 
     def await_closing(self):
-        if wait_until(CLOSING_SECONDS_MAX, lambda: self.mesh.has_lost(self.healthy, self.victims)):
-            self.closed_at = now()
-        else:
+        if not wait_until(CLOSING_SECONDS_MAX, lambda: self.mesh.has_lost(self.healthy, self.victims)):
             self.problems.append("the connections were not closed")
+
+    @contextmanager
+    def outage_of(self, victim):
+        """Cuts off a machine. After the block, it measures the time until the last healthy node has `nodedown`."""
+        self.mesh.isolate([victim])
+        began = now()
+        yield
+        self.await_closing()
+        times = [loss.time for loss in self.mesh.losses if loss.subject == victim and loss.observer in self.healthy]
+        self.closing_seconds = max(times, default=now()) - began
+
+    def kill_machine(self, victim):
+        with self.outage_of(victim):
+            self.mesh.kill(victim)
+
+    def start_machine(self, victim):
+        self.mesh.repair()
+        self.mesh.start(victim)
+        self.mesh.send_traffic([victim])
+
+    def start_unready(self, node):
+        """Restarts a node that DNS does not list. It is connected, and no member of any other node."""
+        others = [other for other in self.mesh.nodes if other != node]
+
+        def is_removed():
+            time.sleep(0.2)
+            return set(self.mesh.call_all(others, f"netsplit_node:is_member({self.mesh.names[node]!r})")) == {"false"}
+
+        self.mesh.dns.omit(node)
+        self.mesh.stop(node)
+        wait_until(CLOSING_SECONDS_MAX, is_removed)
+        self.replace([node], "guarded")
+        if not is_removed():
+            self.problems.append(f"n{node} is a member")
 
     def require_kept(self, text=None):
         """Waits for a text in a log, and requires that no connection was closed."""
@@ -88,7 +126,7 @@ class Run:
             self.mesh.send_traffic([node])
             if not self.mesh.wait_until_complete(HEALING_SECONDS_MAX):
                 self.problems.append(f"n{node} does not join")
-        if any(loss.subject not in nodes for loss in self.mesh.losses):
+        if any({loss.observer, loss.subject}.isdisjoint(nodes) for loss in self.mesh.losses):
             self.problems.append("a restart has closed other connections")
         self.mesh.losses.clear()
 
@@ -99,17 +137,13 @@ def sleep(seconds_min, seconds_max):
 
 @fault("A machine dies, and starts again")
 def death(run):
-    run.mesh.isolate(victims := run.take())
-    run.mesh.kill(victims[0])
-    run.await_closing()
+    run.kill_machine(*(victims := run.take()))
     # An open socket would deliver its data after an outage. OTP 29.0.1 keeps that of TLS for some seconds.
     [process] = run.mesh.process_ids(run.healthy[0], with_daemon=False)
     sockets = f"nsenter -t {process} -n ss -Htn state established dst 10.9.0.{victims[0] + 1} and sport != 7950 and dport != 7950"
     if not wait_until(2, lambda: not subprocess.check_output(sockets.split())):
         run.problems.append("a socket is still open")
-    run.mesh.repair()
-    run.mesh.start(victims[0])
-    run.mesh.send_traffic(victims)
+    run.start_machine(*victims)
 
 
 @fault("Outage that ends around the vote")
@@ -241,6 +275,66 @@ def mixed_outage(run, old, kind):
     run.replace(old, "guarded")
 
 
+@fault("A machine dies next to a node that is not ready", needs_dns=True)
+def unready_witness(run):
+    run.start_unready(run.candidates.pop())
+    death(run)
+
+
+@fault("A machine dies that is not ready", needs_dns=True)
+def unready_death(run):
+    run.start_unready(run.candidates[-1])
+    death(run)
+
+
+@fault("A machine dies 8 s after DNS has dropped it", needs_dns=True)
+def drained_death(run):
+    run.mesh.dns.omit(run.candidates[-1])
+    time.sleep(8)
+    death(run)
+
+
+@fault("A machine dies during a rolling deployment with readiness", needs_dns=True)
+def rolling_death(run):
+    victim, *replaced = run.take(3)
+    with run.outage_of(victim):
+        run.mesh.kill(victim)
+        for node in replaced:
+            run.mesh.dns.omit(node)
+            sleep(0, 2)
+            run.mesh.stop(node)
+            run.mesh.start(node)
+            run.mesh.send_traffic([node])
+            sleep(0, 2)
+    run.start_machine(victim)
+
+
+@fault("A node hangs for 1 to 14 s, DNS drops it, and its machine dies", needs_dns=True, extra_seconds=3)
+def hang_and_death(run):
+    [victim] = run.take()
+    pause(processes := run.mesh.process_ids(victim, with_daemon=random.random() < 0.7))
+    run.mesh.dns.omit(victim)
+    sleep(1, 14)
+    with run.outage_of(victim):
+        for process in reversed(processes):
+            os.kill(process, signal.SIGKILL)
+    run.start_machine(victim)
+
+
+@fault("A machine is paused for 12 to 25 s, and DNS drops it", needs_dns=True)
+def dropped_machine(run):
+    """The pause follows the cut, so the connections have data in flight, and end at different times."""
+    [victim] = run.take()
+    processes = run.mesh.process_ids(victim, with_daemon=True)
+    with run.outage_of(victim):
+        sleep(0, 0.3)
+        pause(processes)
+        run.mesh.dns.omit(victim)
+        sleep(12, 25)
+    run.mesh.repair()
+    resume(processes)
+
+
 def main():
     options = parse_arguments()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
@@ -255,23 +349,27 @@ def main():
             records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
     for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
         print(table(records, key, labels))
+    is_late = print_closing_times([record for record in records if VARIANTS[record["variant"]].has_dns])
     failed = [record for record in records if record["problems"]]
     for record in failed:
         print(f"---- {record['fault']} ({record['variant']}): {'; '.join(record['problems'])}\n{record['log']}")
-    print(f"test result: {'FAILED' if failed else 'ok'}. {len(records) - len(failed)} passed; {len(failed)} failed")
-    return 1 if failed else 0
+    print(f"test result: {'FAILED' if failed or is_late else 'ok'}. {len(records) - len(failed)} passed; {len(failed)} failed")
+    return 1 if failed or is_late else 0
 
 
 def parse_arguments():
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
     epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
     parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all")
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, metavar="FAULT", help="default: all; with DNS, `death` and those that need DNS")
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS), help="default: all")
     parser.add_argument("--runs", type=int, default=4, help="runs of each fault in each variant (default: 4)")
     parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
     parser.add_argument("--logs", type=Path, default=target / "bench/netsplits", help="directory of the logs")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if any(FAULTS[name].needs_dns for name in options.faults or []) and set(options.variants) != {"dns"}:
+        parser.error("a fault needs DNS; add --variants dns")
+    return options
 
 
 def run_series(options, variant, index, directory):
@@ -279,7 +377,8 @@ def run_series(options, variant, index, directory):
     records = []
     with (options.logs / f"{index}-{variant}.log").open("w", buffering=1) as log:
         mesh = Mesh(VARIANTS[variant], directory, log)
-        for name in options.faults * options.runs:
+        usual = [name for name in FAULTS if name == "death" or FAULTS[name].needs_dns == mesh.variant.has_dns]
+        for name in (options.faults or usual) * options.runs:
             if not mesh.processes:
                 form(mesh)
             records.append(record := run_fault(mesh, name) | dict(variant=variant))
@@ -307,6 +406,8 @@ def run_fault(mesh, name):
     mesh.note(f"fault {name}")
     FAULTS[name](run := Run(mesh))
     mesh.repair()
+    if mesh.dns:
+        mesh.dns.omit()
     ended = now()
     complete_at = mesh.wait_until_complete(HEALING_SECONDS_MAX)
     is_hurt = any({loss.observer, loss.subject} <= {*run.healthy} for loss in mesh.losses)
@@ -315,7 +416,25 @@ def run_fault(mesh, name):
     has_closed = mesh.has_lost(run.healthy, run.victims)
     healing = complete_at - ended if complete_at and has_closed else None
     log = problems and Path(mesh.log.name).read_bytes()[log_start:][:PRINTED_LOG_BYTES_MAX].decode(errors="replace")
-    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing, log=log)
+    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing, closing=run.closing_seconds, log=log)
+
+
+def print_closing_times(records):
+    """Compares the times until `nodedown` with those of the fault `death`. Returns whether a median misses its goal."""
+    groups = defaultdict(list)
+    for record in records:
+        if record["closing"]:
+            groups[FAULTS[record["fault"]]].append(record["closing"])
+    if death not in groups:
+        return False
+    plain, is_late = median(groups[death]), False
+    print("| Fault with DNS | Runs | Until `nodedown`: median, worst | Ratio of the median |\n|---|---|---|---|")
+    for function, times in groups.items():
+        is_missed = median(times) > CLOSING_RATIO_MAX * plain + function.extra_seconds
+        is_late |= is_missed and len(times) >= RATIO_RUNS_MIN
+        ratio = f"{median(times) / plain:.2f}" + " **MISSED**" * is_missed
+        print(f"| {function.label} | {len(times)} | {median(times):.1f} s, {max(times):.1f} s | {ratio} |")
+    return is_late
 
 
 def table(records, key, labels):

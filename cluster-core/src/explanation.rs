@@ -7,6 +7,7 @@ use crate::{
     name::{NodeName, TopologyName},
     node::Node,
     observation::Liveness,
+    obstacle::Obstacle,
     reason::Reason,
     status::MissingNode,
     suspicion::Suspicion,
@@ -41,6 +42,9 @@ pub struct Explanation {
     /// What `disconnect_after` does with the connection of a member that does not answer, as a sentence; null
     /// without that option.
     pub disconnect: Option<String>,
+    /// Connected nodes that keep `disconnect_after` from taking effect; empty if it is in effect. Null for each node
+    /// except the local one, and without that option.
+    pub disconnect_obstacles: Option<Vec<Obstacle>>,
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
     #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
     pub damped_until: Option<SystemTime>,

@@ -42,6 +42,8 @@ mod node_fields;
 #[cfg(feature = "membership")]
 mod observation;
 #[cfg(feature = "membership")]
+mod obstacle;
+#[cfg(feature = "membership")]
 mod queue;
 mod reason;
 #[cfg(feature = "membership")]
@@ -77,6 +79,7 @@ pub use self::{
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
     membership::Membership,
     observation::{Liveness, Observation},
+    obstacle::Obstacle,
     snapshot::Snapshot,
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     suspicion::{PortState, Suspicion, Witness},

@@ -12,7 +12,7 @@ use self::{broadcasts::Broadcasts, turns::Turns};
 use crate::{
     budget::Budget,
     digest::Digest,
-    message::{Body, Description, NodeId, Target},
+    message::{Body, Conclusion, Description, NodeId, Target},
     options::Options,
     output::Output,
     peer::Peer,
@@ -219,6 +219,17 @@ impl Detector {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.confirm_from = Some(now);
             self.probe_again(id, now);
+        }
+    }
+
+    /// Reports the result about a node again, because it has become a member after the detector began to watch it.
+    pub fn report_again(&mut self, name: &NodeName, now: Instant) {
+        let Some(peer) = self.peers.get(NodeId::of(name)) else { return };
+        if let Some(liveness) = peer.liveness() {
+            if !peer.is_alive() {
+                self.report(name.clone(), Conclusion { liveness, incarnation: peer.incarnation });
+            }
+            self.confirm_member(name, now);
         }
     }
 

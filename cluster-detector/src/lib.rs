@@ -71,7 +71,7 @@ mod subscribers;
 
 pub use self::{
     detector::Detector,
-    guard::{ConnectionTest, Guard, GuardOutput},
+    guard::{ConnectionTest, Guard, GuardOutput, Participation},
     message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     options::Options,
     output::{Output, SuspicionEvent},

@@ -46,6 +46,14 @@ pub(crate) struct Round {
     pub(crate) tests_port: bool,
 }
 
+/// Counters of a probe at the last answer of the port.
+#[derive(Debug, Clone, Copy)]
+struct PortAnswer {
+    round: u32,
+    tests: u32,
+    witnessed: u32,
+}
+
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent steps, each of which happens once")]
 pub(crate) struct Probe {
@@ -69,6 +77,7 @@ pub(crate) struct Probe {
     reported: Option<Conclusion>,
     /// Whether the machine has answered after another daemon could not reach it, as across a broken link.
     is_report_refuted: bool,
+    port_answer: Option<PortAnswer>,
     has_widened: bool,
     /// Whether a message of the peer has caused a ping between two rounds.
     pub(crate) has_extra_ping: bool,
@@ -91,6 +100,7 @@ impl Probe {
             alerted_at: None,
             reported: None,
             is_report_refuted: false,
+            port_answer: None,
             has_widened: false,
             has_extra_ping: false,
             is_raised: false,
@@ -133,6 +143,21 @@ impl Probe {
         if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_port()) {
             self.suspicion.port = Some(port);
             self.is_report_refuted |= self.has_port() && self.is_reported_unreachable();
+            let answer =
+                PortAnswer { round: self.round, tests: self.suspicion.port_tests, witnessed: self.witnessed };
+            self.port_answer = (self.has_port() && self.purpose == Purpose::Check).then_some(answer);
+        }
+    }
+
+    /// Drops the answer of the port if the machine has died in the grace period. That needs as much evidence as any death.
+    pub(crate) fn expire_port(&mut self) {
+        let (tests, witnessed) = (self.suspicion.port_tests, self.witnessed);
+        if self
+            .port_answer
+            .take_if(|it| tests >= it.tests + ROUNDS && witnessed >= it.witnessed + ROUNDS)
+            .is_some()
+        {
+            (self.suspicion.port, self.is_report_refuted) = (None, false);
         }
     }
 
@@ -154,7 +179,8 @@ impl Probe {
                 Purpose::Contact(_) | Purpose::Machine => self.is_port_open() && round == ROUNDS - 1,
             };
         let is_dense = searches_ports || (is_urgent && !self.is_port_open());
-        if round > 0 && !is_sparse && !(is_dense && round < 2 * ROUNDS) {
+        let is_port_old = self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS);
+        if !(round == 0 || is_sparse || is_port_old || (is_dense && round < 2 * ROUNDS)) {
             return None;
         }
         let direct_rounds = if is_urgent || shares_machine { DIRECT_ROUNDS } else { SPARSE_ROUNDS };
@@ -183,7 +209,7 @@ impl Probe {
             search,
             by_tcp,
             has_witnesses: is_late,
-            tests_port,
+            tests_port: tests_port || is_port_old,
             can_wait: round > 0 && !is_urgent && !shares_machine,
         })
     }

@@ -14,6 +14,8 @@ defmodule ClusterHost do
       {ClusterHost, [topologies, [name: Shop.Cluster]]}
       {ClusterHost, query: "shop.internal"}
 
+  Each form accepts the options below. A node without a name, or with `query: :ignore`, is a cluster of one.
+
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
@@ -104,6 +106,17 @@ defmodule ClusterHost do
   """
   @spec set_attributes(instance(), keyword() | map()) :: :ok | {:error, String.t()}
   defdelegate set_attributes(instance \\ :cluster_host, attributes), to: :cluster_host
+
+  @doc """
+  Returns whether `disconnect_after` would close the connections to a machine that dies now.
+
+      %{status: :prevented, obstacles: [%{node: :"shop@10.0.0.2", reason_code: :option_missing, reason: "...", help: "..."}]}
+
+  `status` is `:in_effect`, `:prevented`, or `:off` without the option. The result is up to a second old.
+  Each change is also the telemetry event `[:cluster_host, :disconnect_status]`.
+  """
+  @spec disconnect_status(instance()) :: :cluster_host_guard_status.status()
+  defdelegate disconnect_status(instance \\ :cluster_host), to: :cluster_host
 
   @doc "Returns a text that explains why a node is, or is not, connected."
   @spec explain(instance(), node()) :: String.t()

@@ -9,7 +9,8 @@
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
 -export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
--export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+-export([disconnect_status/0, disconnect_status/1]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
 -export_type([options/0, member/0, event/0]).
 
 -type options() :: map() | [{atom(), term()}].
@@ -29,6 +30,8 @@
 %% are counted instead of time, so that a pause of the whole machine is not taken for a hang.
 -define(TICK_MS, 1000).
 -define(UNANSWERED_TICKS_MAX, 10).
+%% After this number, its last status of `disconnect_after` is out of date.
+-define(STATUS_TICKS_MAX, 3).
 -define(AWAIT_INTERVAL_MS, 50).
 %% Callers of `explain` that wait for an answer. Earlier ones have exceeded their time limit.
 -define(EXPLAINING_MAX, 100).
@@ -37,8 +40,8 @@
 -record(state, {
     options :: cluster_host_secret:hidden(options()),
     functions :: cluster_host_secret:hidden(map()),
-    %% Whether the option `disconnect_after` is set.
-    is_guarded :: boolean(),
+    %% Status of the option `disconnect_after`.
+    guard = off :: cluster_host_guard_status:state(),
     port :: port() | undefined,
     %% Name of this node at the last start of the process.
     local :: node() | undefined,
@@ -64,6 +67,8 @@
     starter :: reference(),
     %% The cookie, if the configuration of the process contains it.
     cookie :: cluster_host_secret:hidden(atom()) | undefined,
+    %% Directory of this version of the package at the last start of the process.
+    directory :: file:filename() | {error, bad_name} | undefined,
     %% Monitors of the subscribers.
     subscribers = #{} :: #{pid() => reference()},
     %% Callers of `explain` by the name of the node.
@@ -76,7 +81,8 @@
 
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Options) ->
-    #{id => ?MODULE, start => {?MODULE, start_link, [cluster_host_secret:hide(Options)]}, type => supervisor}.
+    Start = {?MODULE, start_link, [cluster_host_secret:hide(Options)]},
+    #{id => ?MODULE, start => Start, type => supervisor, modules => [cluster_host_instance]}.
 
 -spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
 start_link(Options) ->
@@ -134,6 +140,15 @@ explain(Instance, Node) ->
         exit:{timeout, _} -> <<"cluster-host does not answer: it is started again if this lasts">>
     end.
 
+%% Returns whether `disconnect_after` is in effect, or which nodes prevent it. The result is up to a second old.
+-spec disconnect_status() -> cluster_host_guard_status:status().
+disconnect_status() ->
+    disconnect_status(?MODULE).
+
+-spec disconnect_status(instance()) -> cluster_host_guard_status:status().
+disconnect_status(Instance) ->
+    gen_server:call(cluster_host_instance:server(Instance), disconnect_status).
+
 -spec drain() -> ok | {error, binary()}.
 drain() ->
     drain(?MODULE).
@@ -174,11 +189,10 @@ init({Given, Starter}) ->
     process_flag(trap_exit, true),
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
-    IsGuarded = cluster_host_config:is_guarded(Options),
-    IsGuarded andalso cluster_host_guard:enable(),
+    %% This is normal in development.
+    is_alive() orelse logger:info("this node has no name, so it is a cluster of one; to join others, start it with --name"),
     self() ! start,
     {ok, #state{
-        is_guarded = IsGuarded,
         starter = Starter,
         options = cluster_host_secret:hide(Options),
         functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
@@ -191,9 +205,10 @@ handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) when
     {reply, ok, State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) ->
     {reply, ok, State#state{subscribers = Subscribers#{Pid => monitor(process, Pid)}}};
+handle_call(disconnect_status, _From, State) ->
+    {reply, cluster_host_guard_status:status(State#state.guard), State};
 handle_call({explain, _}, _From, #state{port = undefined} = State) ->
-    IsIdle = cluster_host_config:is_idle(cluster_host_secret:reveal(State#state.options)),
-    {reply, case IsIdle of true -> <<"cluster-host does not run: query is :ignore">>; false -> ?NOT_RUNNING end, State};
+    {reply, ?NOT_RUNNING, State};
 handle_call({explain, Node}, From, #state{explaining = Explaining} = State) ->
     send(#{type => explain, node => Node}, State),
     {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}};
@@ -213,16 +228,10 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 handle_info(start, #state{port = undefined} = State) ->
-    IsIdle = cluster_host_config:is_idle(cluster_host_secret:reveal(State#state.options)),
-    case {is_alive(), IsIdle orelse is_stopping()} of
-        {true, false} ->
+    case is_stopping() of
+        false ->
             {noreply, start(State)};
-        {false, false} ->
-            %% This is normal in development.
-            logger:info("this node has no name, so it cannot be part of a cluster; start it with --name"),
-            cluster_host_instance:started(State#state.starter),
-            {noreply, State};
-        {_, true} ->
+        true ->
             cluster_host_instance:started(State#state.starter),
             {noreply, State}
     end;
@@ -241,19 +250,23 @@ handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_
     {noreply, finish_request(Pid, #{error => Error}, State)};
 handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
-    Continued = continued(State),
-    {noreply, watch(follow_cookie(State#state{ticked = erlang:monotonic_time(millisecond), continued = Continued}))};
-handle_info({nodeup, Node, _}, State) when Node =:= node() ->
-    self() ! start,
+    Ticked = State#state{ticked = erlang:monotonic_time(millisecond), continued = continued(State)},
+    {noreply, watch(follow_environment(renew_guard(Ticked)))};
+%% The distribution was started or stopped, so this node has another name.
+handle_info({nodeup, Node, _}, #state{local = Node} = State) ->
     {noreply, State};
+handle_info({nodeup, Node, _}, State) when Node =:= node() ->
+    {noreply, rename(State)};
+handle_info({nodedown, Node, _}, #state{local = Node} = State) ->
+    {noreply, rename(State)};
 handle_info({nodeup, Node, _}, State) ->
-    State#state.is_guarded andalso spawn(cluster_host_guard, complete_mesh, [Node]),
+    State#state.guard =/= off andalso spawn(cluster_host_guard, complete_mesh, [Node]),
+    send_visible_nodes(nodes(), State),
     send(#{type => connection_up, node => Node}, State),
     {noreply, forget(atom_to_binary(Node, utf8), State)};
-%% The distribution was stopped. The process starts again when the node has a name again.
-handle_info({nodedown, Node, _}, #state{local = Node, members = Members} = State) ->
-    {noreply, lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{}))};
 handle_info({nodedown, Node, Info}, State) ->
+    %% If the node is already connected again, its `nodeup` follows.
+    send_visible_nodes(nodes() -- [Node], State),
     send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info), State)}, State),
     %% A visitor also reports a node that is really dead.
     case maps:find(atom_to_binary(Node, utf8), State#state.members) of
@@ -265,6 +278,9 @@ handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = St
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
 handle_info(_, State) ->
     {noreply, State}.
+
+code_change(_Version, State, _Extra) ->
+    {ok, State}.
 
 terminate(_Reason, #state{port = Port} = State) ->
     case is_port(Port) andalso is_stopping() of
@@ -295,13 +311,24 @@ correct(Members, #state{functions = Hidden}) ->
     end,
     lists:map(Correct, Members).
 
+is_alone(#state{options = Options}) ->
+    cluster_host_config:is_alone(cluster_host_secret:reveal(Options)).
+
 is_stopping() ->
     element(1, init:get_status()) =:= stopping.
 
 start(#state{members = Members} = State) ->
-    Options = cluster_host_secret:reveal(State#state.options),
+    Options = cluster_host_config:in_use(cluster_host_secret:reveal(State#state.options)),
     Cookie = case cluster_host_config:uses_cookie(Options) of true -> cluster_host_secret:hide(erlang:get_cookie()); false -> undefined end,
-    Started = State#state{started = erlang:monotonic_time(millisecond), local = node(), cookie = Cookie},
+    Guard =
+        case {cluster_host_config:is_guarded(Options), State#state.guard} of
+            {false, _} -> off;
+            {true, off} -> cluster_host_guard_status:new();
+            {true, Earlier} -> Earlier
+        end,
+    Started = renew_guard(State#state{
+        started = erlang:monotonic_time(millisecond), local = node(), cookie = Cookie, directory = code:lib_dir(cluster_host), guard = Guard
+    }),
     {Program, Arguments} = cluster_host_config:program(Options),
     %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
     Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
@@ -310,7 +337,8 @@ start(#state{members = Members} = State) ->
         Message = cluster_host_config:start_message(Options),
         Port = open_port({spawn_executable, Program}, Settings),
         send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
-        spawn_opt(fun() -> send_keep_alives(Port) end, [{priority, high}]),
+        cluster_host_keep_alive:start(Port),
+        send_visible_nodes(nodes(), Started#state{port = Port}),
         Started#state{port = Port}
     catch
         error:Reason when is_atom(Reason) ->
@@ -319,10 +347,23 @@ start(#state{members = Members} = State) ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
     end.
 
-%% Shows that this node is not frozen, until the port is closed. The server cannot do that, because a busy node
-%% or a blocked log can delay it.
-send_keep_alives(Port) ->
-    send_to(Port, #{type => heartbeat}) andalso timer:sleep(?TICK_MS) =:= ok andalso send_keep_alives(Port).
+rename(#state{members = Members} = State) ->
+    self() ! start,
+    lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{})).
+
+renew_guard(#state{guard = off} = State) ->
+    State;
+renew_guard(#state{guard = Guard} = State) ->
+    cluster_host_guard:enable(),
+    Warned = State#state{guard = cluster_host_guard_status:warn(Guard)},
+    case State#state.unanswered_ticks < ?STATUS_TICKS_MAX of true -> Warned; false -> set_obstacles(#{}, Warned) end.
+
+set_obstacles(Message, #state{guard = Guard, telemetry = Telemetry} = State) ->
+    Obstacles = maps:get(<<"disconnect_obstacles">>, Message, not_running),
+    State#state{guard = cluster_host_guard_status:set_obstacles(Obstacles, Telemetry, Guard)}.
+
+send_visible_nodes(Nodes, State) ->
+    State#state.guard =/= off andalso send(#{type => visible_nodes, nodes => Nodes}, State).
 
 %% Returns the time when this node started, which is a number that grows with each start.
 incarnation() ->
@@ -333,7 +374,11 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
     HasRun = erlang:monotonic_time(millisecond) - Started > ?RESTART_MS_MAX,
     Restarts = case HasRun of true -> 0; false -> Previous end,
     Wait = min(?RESTART_MS_MIN bsl min(2 * Restarts, 16), ?RESTART_MS_MAX),
-    is_stopping() orelse logger:error(Format ++ "; next start in ~b ms", Arguments ++ [Wait]),
+    case is_alone(State) of
+        %% Tests and development may run on a platform without a program.
+        true -> Previous > 0 orelse logger:warning(Format ++ "; without it, this node has no members", Arguments);
+        false -> is_stopping() orelse logger:error(Format ++ "; next start in ~b ms", Arguments ++ [Wait])
+    end,
     cluster_host_instance:started(State#state.starter),
     erlang:send_after(Wait, self(), start),
     close(State#state{restarts = Restarts + 1}).
@@ -344,18 +389,20 @@ close(#state{port = Port, requests = Requests, explaining = Explaining} = State)
     [exit(Pid, kill) || Pid <- maps:keys(Requests)],
     [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
     [gen_server:reply(From, {error, ?NOT_RUNNING}) || {_, From} <- State#state.updating],
-    State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = [], updating = []}.
+    set_obstacles(#{}, State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = [], updating = []}).
 
-%% Starts the process again if it has an old cookie. No message reports a new one.
-follow_cookie(#state{port = Port, cookie = Cookie} = State) when is_port(Port), Cookie =/= undefined ->
-    case cluster_host_secret:reveal(Cookie) =:= erlang:get_cookie() of
+%% Starts the process again if it has an old cookie, or is the program from before an upgrade of the package. No message
+%% reports these changes. The wait lets the old process release its ports.
+follow_environment(#state{port = Port, cookie = Cookie, directory = Directory} = State) when is_port(Port) ->
+    HasCookie = Cookie =:= undefined orelse cluster_host_secret:reveal(Cookie) =:= erlang:get_cookie(),
+    case HasCookie andalso lists:member(code:lib_dir(cluster_host), [Directory, {error, bad_name}]) of
         true ->
             State;
         false ->
-            self() ! start,
+            erlang:send_after(?RESTART_MS_MIN, self(), start),
             close(State)
     end;
-follow_cookie(State) ->
+follow_environment(State) ->
     State.
 
 watch(#state{port = undefined} = State) ->
@@ -399,14 +446,17 @@ handle_line(Line, State) ->
 
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text}, State) ->
     IsExpected = Level =:= <<"warn">> andalso is_about_stopped_node(Text, State),
-    cluster_host_config:applies(Text, cluster_host_secret:reveal(State#state.options)) andalso
+    %% These lines would fill the output of tests.
+    IsNoise = Level =:= <<"info">> andalso is_alone(State),
+    not IsNoise andalso cluster_host_config:applies(Text, cluster_host_secret:reveal(State#state.options)) andalso
         logger:log(case IsExpected of true -> info; false -> log_level(Level) end, "cluster-host: ~ts", [Text]),
     State;
-handle_message(#{<<"type">> := <<"pong">>}, State) ->
-    State#state{unanswered_ticks = 0};
+handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
+    set_obstacles(Message, State#state{unanswered_ticks = 0});
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
-    [gen_server:reply(From, Text) || {_, From} <- Answered],
+    Hint = [<<"This node is a cluster of one, because it has no name, or its query is :ignore.\n">> || is_alone(State)],
+    [gen_server:reply(From, iolist_to_binary([Hint, Text])) || {_, From} <- Answered],
     State#state{explaining = Explaining};
 handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil}, #state{updating = [{Update, From} | Updating]} = State) ->
     gen_server:reply(From, ok),
@@ -418,9 +468,9 @@ handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil}, #state{updati
 handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error}, #state{updating = [{_, From} | Updating]} = State) ->
     gen_server:reply(From, {error, Error}),
     State#state{updating = Updating};
-handle_message(#{<<"type">> := <<"started">>}, #state{starter = Starter} = State) ->
+handle_message(#{<<"type">> := <<"started">>} = Message, #state{starter = Starter} = State) ->
     cluster_host_instance:started(Starter),
-    State;
+    set_obstacles(Message, State);
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
     New = maps:from_list([{Name, Member} || #{<<"name">> := Name} = Member <- List]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));
@@ -444,7 +494,7 @@ handle_message(_, State) ->
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
     Translated = cluster_host_event:new(Event),
     [Pid ! {?MODULE, Translated} || Pid <- maps:keys(State#state.subscribers)],
-    cluster_host_telemetry:notify(State#state.telemetry, Translated),
+    cluster_host_telemetry:notify(State#state.telemetry, maps:get(type, Translated), #{}, Translated),
     case Member of
         nil -> forget(Node, State#state{members = maps:remove(Node, Members)});
         _ -> State#state{members = Members#{Node => Member}}
@@ -484,7 +534,7 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
         _ -> Continued
     end.
 
-reason(killed, #state{is_guarded = true}) -> <<"closed by disconnect_after">>;
+reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed by disconnect_after">>;
 reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
 
 log_level(<<"trace">>) -> debug;

@@ -1,4 +1,4 @@
-%% The application. Starts the cluster if the application environment has topologies.
+%% The application. Starts the cluster if the application environment has topologies or a query.
 -module(cluster_host_app).
 -behaviour(application).
 -behaviour(supervisor).
@@ -12,5 +12,5 @@ stop(_State) ->
 
 init([]) ->
     Options = application:get_all_env(cluster_host),
-    Children = [cluster_host:child_spec(Options) || lists:keymember(topologies, 1, Options)],
+    Children = [cluster_host:child_spec(Options) || cluster_host_config:has_source(Options)],
     {ok, {#{}, Children}}.

@@ -2,7 +2,8 @@
 %%
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
--export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_idle/1, applies/2]).
+-export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1, applies/2]).
+-export([has_source/1, in_use/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -29,6 +30,10 @@
 }).
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS, [name, program, plugin_directory, start_timeout, start_cookie]).
+%% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
+-define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
+%% Options whose loss would stay unnoticed until a machine dies.
+-define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
 -define(TABLES, [
     api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune, ready, reload,
@@ -44,15 +49,21 @@
 options([Topologies]) when not is_tuple(Topologies) ->
     options([Topologies, []]);
 options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
-    options((maps:with(?OWN_OPTIONS, table([options], Supervisor)))#{topologies => Topologies});
+    Options = maps:without(?SUPERVISOR_OPTIONS, table([options], Supervisor)),
+    is_map_key(topologies, Options) andalso invalid([topologies], "is given twice; keep only the first argument", []),
+    options(Options#{topologies => Topologies});
 options(Argument) ->
     Defaults = #{start_timeout => ?START_TIMEOUT_MS, start_cookie => erlang:get_cookie()},
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
+    Environment = application:get_all_env(cluster_host),
+    [invalid([Key], "has no effect in the environment of cluster_host without `topologies` or `query`; move it to the "
+        "options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment, Value =/= nil, not is_map_key(Key, Given)],
     case maps:merge(Defaults, Given) of
         #{query := ignore} = Options when not is_map_key(topologies, Options) ->
-            Options;
+            {[], Rest} = cluster_host_dns_cluster:take_topologies(Options),
+            Rest#{query => ignore};
         #{query := _} = Options ->
             {Topologies, Rest} = cluster_host_dns_cluster:take_topologies(Options),
             Rest#{topologies => Topologies ++ topologies(Options)};
@@ -60,6 +71,10 @@ options(Argument) ->
             Options
     end.
 
+check_option(Key, _) when not is_atom(Key) ->
+    invalid([Key], "expected an atom as the key", []);
+check_option(disconnect_after, _) ->
+    misplaced([disconnect_after]);
 check_option(start_timeout, Timeout) when not is_integer(Timeout); Timeout < 0 ->
     invalid([start_timeout], "expected a number of milliseconds", []);
 check_option(name, Name) when not is_atom(Name), not is_tuple(Name) ->
@@ -69,16 +84,29 @@ check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
 check_option(_, _) ->
     true.
 
-%% Returns whether the instance runs without cluster-host. `options/1` removes each other `query`.
--spec is_idle(map()) -> boolean().
-is_idle(Options) ->
-    maps:get(query, Options, nil) =:= ignore.
+%% Returns whether an application environment starts a cluster.
+-spec has_source([{atom(), term()}]) -> boolean().
+has_source(Environment) ->
+    lists:keymember(topologies, 1, Environment) orelse lists:keymember(query, 1, Environment).
+
+%% Returns whether the node is a cluster of one, as in tests and development. `options/1` removes each other `query`.
+-spec is_alone(map()) -> boolean().
+is_alone(Options) ->
+    not is_alive() orelse is_map_key(query, Options).
+
+%% Returns the options that apply now. A cluster of one opens no socket, and runs no check or hook.
+-spec in_use(map()) -> map().
+in_use(Options) ->
+    case is_alone(Options) of
+        true -> (maps:with(?OWN_OPTIONS, Options))#{node => maps:remove(check, table([node], maps:get(node, Options, [])))};
+        false -> Options
+    end.
 
 %% Returns whether a warning of cluster-host is true for the instance. cluster-host does not receive the
 %% delegated topologies.
 -spec applies(binary(), map()) -> boolean().
 applies(Warning, Options) ->
-    string:find(Warning, "topologies: without a topology") =:= nomatch orelse delegated(Options) =:= [].
+    string:find(Warning, "topologies: without a topology") =:= nomatch orelse not is_alone(Options) andalso delegated(Options) =:= [].
 
 %% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
 %% installed program finds its own.
@@ -111,7 +139,7 @@ start_message(Options) ->
     Running = running(Options),
     [invalid([failure_detector, disconnect_after], "libcluster runs the topology ~ts, and would connect nodes too early; "
         "use a strategy of cluster-host there, or remove this option", [text(Name)]) || is_guarded(Options), {Name, _} <- delegated(Options)],
-    Config = (maps:without(?OWN_OPTIONS, Options))#{
+    Config = (maps:without([query | ?OWN_OPTIONS], Options))#{
         failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
         topologies => maps:from_list([{Name, topology(Name, Topology)} || #{name := Name, topology := Topology} <- Running])
@@ -151,7 +179,7 @@ uses_cookie(Options) ->
 is_guarded(Options) ->
     case failure_detector(Options) of
         nil -> false;
-        Table -> not is_idle(Options) andalso lists:member(<<"disconnect_after">>, lists:map(fun text/1, maps:keys(Table)))
+        Table -> lists:member(<<"disconnect_after">>, lists:map(fun text/1, maps:keys(Table)))
     end.
 
 %% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host
@@ -193,12 +221,25 @@ topologies(_) ->
 translation(Name, Written, Options) ->
     Path = [topologies, Name],
     Table = table(Path, Written),
+    check_detector_place(Path, Table, Options),
     case text(maps:get(strategy, Table, nil)) of
         <<"Elixir.", _/binary>> when is_atom(map_get(strategy, Table)) ->
             cluster_host_libcluster:translate(Path, Written, Options);
         _ ->
             #{name => text(Name), topology => Table#{config => table(Path ++ [config], maps:get(config, Table, []))}}
     end.
+
+%% libcluster ignores unknown options of a topology. In a topology, `failure_detector` can only turn it off.
+check_detector_place(Path, Topology, Options) ->
+    Allowed = [nil, false | [true || failure_detector(Options) =/= nil]],
+    Config = case maps:get(config, Topology, []) of Map when is_map(Map) -> maps:to_list(Map); Other -> Other end,
+    [misplaced(Path ++ [Key]) || Key <- ?DETECTOR_KEYS, not lists:member(maps:get(Key, Topology, nil), Allowed)],
+    [misplaced(Path ++ [config, Key]) || is_list(Config), Key <- ?DETECTOR_KEYS, lists:keymember(Key, 1, Config)].
+
+-spec misplaced(path()) -> no_return().
+misplaced(Path) ->
+    Example = case lists:last(Path) of disconnect_after -> "[disconnect_after: ...]"; failure_detector -> "..." end,
+    invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., failure_detector: ~s}", [Example]).
 
 functions_of(Topology) ->
     maps:merge(?FUNCTIONS, maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology)).

@@ -3,7 +3,7 @@
 -export([take_topologies/1]).
 
 %% Returns the topology, unless there is no query, and the other options. `log` has no effect: each connection
-%% is logged.
+%% is logged. `prune` is the option of libcluster's `DNSPoll`.
 -spec take_topologies(map()) -> {[{dns_cluster, map()}], map()}.
 take_topologies(#{resolver := _}) ->
     cluster_host_config:invalid([resolver], "is not supported; remove it, or use the strategy \"dns\" with `nameservers`", []);
@@ -13,11 +13,12 @@ take_topologies(#{query := Query} = Options) ->
         config => #{
             query => queries(Query),
             resource_types => maps:get(resource_types, Options, nil),
-            polling_interval => maps:get(interval, Options, nil)
+            polling_interval => maps:get(interval, Options, nil),
+            prune => maps:get(prune, Options, nil)
         },
         opts => #{deadline => case maps:get(connect_timeout, Options, nil) of infinity -> nil; Timeout -> Timeout end}
     },
-    {[{dns_cluster, Topology} || queries(Query) =/= []], maps:without([query, resource_types, interval, connect_timeout, log], Options)}.
+    {[{dns_cluster, Topology} || queries(Query) =/= []], maps:without([query, resource_types, interval, connect_timeout, log, prune], Options)}.
 
 queries(Nothing) when Nothing =:= ignore; Nothing =:= nil; Nothing =:= <<>>; Nothing =:= [] ->
     [];

@@ -1,7 +1,7 @@
 %% Members and events as the functions of `cluster_host` return them: those of the HTTP API, with atoms as
 %% keys, types, states, codes of reasons and names of nodes.
 -module(cluster_host_event).
--export([new/1, member/1, differences/2, atom/1]).
+-export([new/1, member/1, obstacle/1, differences/2, atom/1]).
 
 %% Atoms are never freed, and the VM ends when their table is full.
 -define(ATOMS_PERCENT_MAX, 90).
@@ -19,6 +19,10 @@ member(#{<<"name">> := Name, <<"state">> := State, <<"topologies">> := Topologie
         state := atom(State),
         topologies := [atom_keys(Topology) || Topology <- Topologies]
     }.
+
+-spec obstacle(map()) -> map().
+obstacle(#{<<"node">> := Node} = Obstacle) ->
+    (atom_keys(Obstacle))#{node := atom(Node)}.
 
 %% Returns the events that lead from one member list to another. Both are maps of members by their names.
 -spec differences(map(), map()) -> [map()].

@@ -9,13 +9,13 @@
 %% Time limit for the list of the peers of a new node.
 -define(PEERS_MS_MAX, 5000).
 
-%% Keeps messages, calls and monitors from opening a lost connection.
--spec enable() -> ok.
+%% Keeps messages, calls and monitors from opening a lost connection. Returns whether that has succeeded.
+%%
+%% Call it regularly, because `release_handler` resets the parameter. Erlang reads it when a connection ends.
+-spec enable() -> boolean().
 enable() ->
-    case application:get_env(kernel, dist_auto_connect) of
-        {ok, never} -> ok;
-        _ -> application:set_env(kernel, dist_auto_connect, once)
-    end.
+    lists:member(application:get_env(kernel, dist_auto_connect, nil), [once, never]) orelse
+        each([fun() -> application:set_env(kernel, dist_auto_connect, once) end], ?UNREAD_MS) =:= [{ok, ok}].
 
 %% Pings each visible node, and then each node that only a peer is connected to. Each step has the time limit.
 -spec test(non_neg_integer()) -> #{nodes := [node()], silent := [node()]} | #{error := binary()}.
@@ -27,9 +27,10 @@ test(Timeout) ->
     Further = [{Peer, Node} || {Peer, {ok, Theirs}} <- Answers, Node <- Theirs -- [node() | Nodes]],
     Pings = [fun() -> erpc:call(Peer, erpc, call, [Node, erlang, node, [], Timeout]) end || {Peer, Node} <- Further],
     Silent = [Node || {Node, failed} <- Answers] ++ [Node || {{_, Node}, failed} <- lists:zip(Further, each(Pings, Timeout))],
-    case {Flushed, Silent} of
+    case {enable(), Flushed, Silent} of
+        {false, _, _} -> #{error => <<"cannot set dist_auto_connect">>};
         %% A silent connection would explain it: `global` is suspended while it sends to a full connection.
-        {[failed], []} -> #{error => <<"global does not answer">>};
+        {_, [failed], []} -> #{error => <<"global does not answer">>};
         _ -> #{nodes => nodes(), silent => lists:usort(Silent)}
     end.
 

@@ -75,7 +75,7 @@ start_libcluster(Hidden) ->
 
 checked_options(Argument) ->
     Options = cluster_host_config:options(Argument),
-    Errors = case cluster_host_config:is_idle(Options) of true -> []; false -> check(Options) end,
+    Errors = check(Options),
     Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
     [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
     Options.
@@ -95,25 +95,27 @@ check(Options) ->
         end
     end),
     receive
-        {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun errors/1, Lines);
+        {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun(Output) -> errors(Output, Options) end, Lines);
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
             Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- lists:map(fun message/1, Lines)],
-            no_program(Program, ["it ended with status ", integer_to_list(Status) | Logged]);
-        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Program, Reason);
+            no_program(Options, ["it ended with status ", integer_to_list(Status) | Logged]);
+        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, Reason);
         %% The program ended before it had read its input.
-        {'DOWN', Monitor, _, _, _} -> no_program(Program, "it ended immediately")
+        {'DOWN', Monitor, _, _, _} -> no_program(Options, "it ended immediately")
     after ?CHECK_MS_MAX ->
         exit(Pid, kill),
         demonitor(Monitor, [flush]),
         []
     end.
 
-%% A node with a name would stay alone unnoticed. A node without a name needs no program.
-no_program(Program, Reason) ->
+%% A node with a name would stay alone unnoticed. Tests and development must also work on other platforms.
+no_program(Options, Reason) ->
+    {Program, _} = cluster_host_config:program(Options),
     Format =
         "cannot run ~ts on ~s: ~ts; the package has programs for Linux and macOS on x86_64 and aarch64: "
         "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`",
-    is_alive() andalso throw({no_program, io_lib:format(Format, [Program, erlang:system_info(system_architecture), Reason])}),
+    cluster_host_config:is_alone(Options) orelse
+        throw({no_program, io_lib:format(Format, [Program, erlang:system_info(system_architecture), Reason])}),
     [].
 
 output(Port, Output) ->
@@ -122,13 +124,14 @@ output(Port, Output) ->
         {Port, {exit_status, Status}} -> {ended, Status, binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])}
     end.
 
-errors(Line) ->
+errors(Line, Options) ->
     case message(Line) of
         #{<<"type">> := <<"checked">>, <<"errors">> := Errors} ->
             Errors;
         #{<<"level">> := <<"warn">>, <<"text">> := Text} ->
-            %% On a node with a name, the process that starts next logs the same.
-            is_alive() orelse logger:warning("cluster-host: ~ts", [Text]),
+            %% Otherwise, the process that starts next logs the same.
+            cluster_host_config:is_alone(Options) andalso cluster_host_config:applies(Text, Options) andalso
+                logger:warning("cluster-host: ~ts", [Text]),
             [];
         _ ->
             []

@@ -7,6 +7,7 @@ defmodule DnsClusterTest do
     TestServers.start_dns(%{
       {~c"shop.test", :a} => {127, 0, 0, 3},
       {~c"shop.test", :aaaa} => {0, 0, 0, 0, 0, 0, 0, 1},
+      {~c"shrinking.test", :a} => fn -> :persistent_term.get(:shrinking) end,
       {~c"jobs.test", :a} => {127, 0, 0, 4},
       {~c"_shop._tcp.test", :srv} => [{0, 0, 4000, ~c"jobs.test"}]
     })
@@ -30,12 +31,17 @@ defmodule DnsClusterTest do
     end
   end
 
-  test "query: :ignore starts no program, and the functions work" do
-    a = start_clustered("a", query: :ignore, start_timeout: 600_000)
-    follow(a)
-    assert call(a, ClusterHost, :members, []) == []
-    assert call(a, ClusterHost, :await_members, [2, 0]) == {:error, :timeout}
-    assert call(a, ClusterHost, :explain, [a.name]) =~ "query is :ignore"
-    assert daemon(a) == nil
+  test "with prune: false, a node stays after DNS has dropped it" do
+    for prune <- [true, false] do
+      options = [query: "shrinking.test", interval: 200, resource_types: [:a], prune: prune]
+      :persistent_term.put(:shrinking, [{127, 0, 0, 3}, {127, 0, 0, 4}])
+      a = start_clustered("a", options ++ [program: TestServers.program(), start_timeout: 600_000])
+      [dropped, _] = others(a)
+      :persistent_term.put(:shrinking, [{127, 0, 0, 4}, {127, 0, 0, 5}])
+      wait_until(fn -> "#{List.last(others(a))}" =~ "127.0.0.5" end)
+      # Longer than the default of `prune.after`.
+      if prune, do: wait_until(fn -> dropped not in others(a) end), else: Process.sleep(11_000)
+      assert dropped in others(a) == not prune
+    end
   end
 end

@@ -71,7 +71,7 @@ defmodule ServerTest do
     wait_until(fn -> state(a, b) == :up end)
   end
 
-  test "no member is up while the distribution is stopped", %{options: options} do
+  test "the node is alone while the distribution is stopped", %{options: options} do
     [_, b] = start_two(options)
     # Only a distribution that was started at run time can be stopped.
     {:ok, peer, _} =
@@ -85,7 +85,7 @@ defmodule ServerTest do
     follow(c)
 
     :ok = call(c, :net_kernel, :stop, [])
-    wait_until(fn -> call(c, ClusterHost, :members, []) == [] end)
+    wait_until(fn -> match?([%{name: :nonode@nohost}], call(c, ClusterHost, :members, [])) end)
     assert for({type, node} <- events(c), node == b.name, do: type) == [:node_down, :node_left]
     {:ok, _} = call(c, :net_kernel, :start, [[c.name, :longnames]])
     assert call(c, ClusterHost, :await_members, [3, 60_000]) == :ok

@@ -115,6 +115,14 @@ defmodule StartTest do
           {[query: "shop.test", resolver: Shop.Resolver], "resolver: is not supported; remove it"},
           {[query: 5], "query: expected a string"},
           {[query: "shop.test", resource_types: [:mx]], "resource_types"},
+          {[query: :ignore, failure_detector: [disconect_after: 0]], "did you mean `disconnect_after`?"},
+          {[[], [failure_detecter: true]], "did you mean `failure_detector`?"},
+          {[[], [topologies: []]], "topologies: is given twice"},
+          {[[], [disconnect_after: 0]], "failure_detector: [disconnect_after: ...]"},
+          {%{"failure_detector" => true}, "failure_detector: expected an atom"},
+          {shop.(strategy: "gossip", failure_detector: true), "shop.failure_detector: has no effect here"},
+          {shop.(strategy: Cluster.Strategy.Gossip, failure_detector: [disconnect_after: 0]), "no effect"},
+          {shop.(strategy: Cluster.Strategy.Gossip, config: [disconnect_after: 0]), "no effect"},
           # libcluster 3.5.0 fails with these too.
           {[nil, [name: Shop.Cluster]], "topologies: expected a keyword list"},
           {[[a: [strategy: Cluster.Strategy.Epmd], a: [strategy: Cluster.Strategy.Epmd]]], "defined twice"},
@@ -143,12 +151,39 @@ defmodule StartTest do
              ~r/\(ArgumentError\) .* is invalid:\n *topologies.shop.strategy: no plugin has the strategy "gosip"; did you/
   end
 
+  test "a node without a name, or with query: :ignore, is a cluster of one" do
+    b = start("b")
+    common = [failure_detector: [disconnect_after: 0], node: [attributes: [zone: "x"]], start_timeout: @never]
+
+    for {options, distributed} <- [
+          {[query: :ignore, prune: false], true},
+          {[query: :ignore], false},
+          {[topologies: []], false},
+          {[topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]]], false}
+        ] do
+      a = start_clustered("a", options ++ common, distributed: distributed)
+      name = call(a, :erlang, :node, [])
+      assert [%{name: ^name, self: true, state: :up}] = call(a, ClusterHost, :members, [])
+      assert call(a, ClusterHost, :await_members, [1, 0]) == :ok
+      assert call(a, ClusterHost, :set_attributes, [[role: :api]]) == :ok
+      assert call(a, ClusterHost, :drain, []) == :ok
+      assert [%{state: :leaving, attributes: attributes}] = call(a, ClusterHost, :members, [])
+      assert attributes == %{"role" => "api", "zone" => "x"}
+      assert call(a, ClusterHost, :explain, [b.name]) =~ "cluster of one"
+      assert call(a, ClusterHost, :disconnect_status, []).status == :off
+      assert call(a, :application, :get_env, [:kernel, :dist_auto_connect]) == :undefined
+      :ok = call(a, :logger_std_h, :filesync, [:default])
+      assert File.read!(a.log) == ""
+    end
+  end
+
   test "a node that gets its name later joins the cluster" do
     b = start("b")
     topologies = [list: [strategy: "epmd", config: [hosts: [b.name]]], local: [strategy: "local_epmd"]]
     a = start_clustered("a", [topologies: topologies, start_timeout: @never], distributed: false)
     {:ok, _} = call(a, :net_kernel, :start, [[a.name, :longnames]])
     wait_for_cluster([a, b])
+    refute Enum.any?(call(a, ClusterHost, :members, []), &(&1.name == :nonode@nohost))
   end
 
   test "a cookie that is set after the start becomes the key" do

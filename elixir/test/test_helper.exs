@@ -144,7 +144,7 @@ defmodule TestNode do
 end
 
 defmodule TestServers do
-  @moduledoc "A DNS server and an HTTP server with fixed answers, on their default ports. They end with the test."
+  @moduledoc "A DNS server and an HTTP server, on their default ports. They end with the test."
 
   @doc "Returns a program that runs `cluster-host` with this DNS server and with a token for Kubernetes."
   def program do
@@ -165,7 +165,7 @@ defmodule TestServers do
     path
   end
 
-  @doc "Serves one record, or a list of records, for each name and type."
+  @doc "Serves one record, a list of records, or the list that a function returns, for each name and type."
   def start_dns(records) do
     {:ok, socket} = :gen_udp.open(53, [:binary, active: false, ip: :loopback])
 
@@ -173,7 +173,8 @@ defmodule TestServers do
       {:ok, request} = :inet_dns.decode(bytes)
       [query] = :inet_dns.msg(request, :qdlist)
       [name, type] = :inet_dns.dns_query(query, [:domain, :type])
-      found = List.wrap(records[{:string.lowercase(name), type}])
+      entry = records[{:string.lowercase(name), type}]
+      found = if is_function(entry), do: entry.(), else: List.wrap(entry)
       answers = for data <- found, do: :inet_dns.make_rr(domain: name, type: type, class: :in, data: data)
       header = :inet_dns.make_header(:inet_dns.msg(request, :header), qr: true, ra: true)
       response = :inet_dns.make_msg(header: header, qdlist: [query], anlist: answers)
@@ -210,6 +211,6 @@ File.mkdir!(scratch)
 System.put_env("TMPDIR", scratch)
 System.at_exit(fn _ -> File.rm_rf(scratch) end)
 
-# `make test-real` includes the tests that need Gleam or PostgreSQL, and `make test-long` those that need
+# `make test-real` includes the tests that need Gleam, PostgreSQL, Mnesia or SASL, and `make test-long` those that need
 # rebar3.
 ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3])

@@ -143,9 +143,9 @@ test-elixir-real: debug setup-real
 	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
 
 .PHONY: test-netsplits
-test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay
+test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
-	PATH=$(REAL_BEAM):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 .PHONY: test-portable
 test-portable: ## Run the tests that need no Linux, such as on macOS

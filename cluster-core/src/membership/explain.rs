@@ -47,6 +47,7 @@ impl Membership {
             is_version_unsupported: false,
             suspicion: None,
             disconnect: None,
+            disconnect_obstacles: None,
             damped_until,
         })
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use cluster_core::Observation;
+use cluster_core::{NodeName, Observation};
 use cluster_datagram::Endpoint;
 
 use super::Detector;
@@ -67,6 +67,7 @@ impl Detector {
         order.sort_unstable();
         for (_, round, id) in order {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
+            probe.expire_port();
             if let Some(conclusion) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
                 self.end_probe(id, conclusion, now);
                 continue;
@@ -106,13 +107,16 @@ impl Detector {
 
     /// Reports a peer that does not answer, if that is a change.
     pub(super) fn conclude(&mut self, id: NodeId, conclusion: Conclusion, now: Instant) {
-        let Conclusion { liveness, incarnation } = conclusion;
         let change = self.peers.update(id, |peer| peer.conclude(conclusion, now).then(|| peer.name.clone()));
         if let Some(name) = change.flatten() {
-            let dead = Observation::Dead { conclusion: liveness, incarnation };
-            let observation = if liveness.is_dead() { dead } else { Observation::Unanswered };
-            self.outputs.push_back(Output::Observed(name, observation));
+            self.report(name, conclusion);
         }
+    }
+
+    pub(super) fn report(&mut self, name: NodeName, Conclusion { liveness, incarnation }: Conclusion) {
+        let dead = Observation::Dead { conclusion: liveness, incarnation };
+        let observation = if liveness.is_dead() { dead } else { Observation::Unanswered };
+        self.outputs.push_back(Output::Observed(name, observation));
     }
 
     /// Probes the peers whose observers are suspects. If no daemon replies, these are all peers.

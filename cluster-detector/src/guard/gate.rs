@@ -16,7 +16,7 @@ use super::{
     poll::{ConnectionTest, Poll},
 };
 use crate::{
-    message::{Clearance, NodeId},
+    message::{Clearance, Group, NodeId},
     peer::Peer,
     peers::Peers,
 };
@@ -34,6 +34,7 @@ pub(super) struct Gate {
 
 #[derive(Debug)]
 struct Dial {
+    /// Whether the deadline gives the permission. So a slow connection elsewhere does not keep a new node out.
     is_new: bool,
     deadline: Instant,
     /// Stale connection that the last poll has found, as a sentence.
@@ -124,6 +125,9 @@ impl Dial {
                 (_, Some(Clearance::Stale(id))) => self.obstacle = Some(stale(name.as_str(), id, peers)),
                 (Clearance::Clear, None) => {}
             }
+            // A node that has just started has no connection. Otherwise, this dial joins two sides of an outage.
+            let alone = Group::of([NodeId::of(name)].into_iter());
+            self.is_new &= test.connected.is_empty() || poll.answer(name).is_none_or(|it| it.group == alone);
         }
         let obstacle =
             self.obstacle.as_deref().unwrap_or("the two nodes have not tested their connections yet");
@@ -133,7 +137,10 @@ impl Dial {
 
 /// Returns whether the local node may be connected.
 pub(super) fn clearance(peers: &Peers, test: &ConnectionTest) -> Clearance {
-    if test.connected.iter().any(|name| !peers.is_guarded(name) && !test.silent.contains(name)) {
+    // The first probe of a node that is no member begins only with its connection.
+    let lacks_guard =
+        |name| peers.get(NodeId::of(name)).is_some_and(|peer| peer.liveness().is_some() && !peer.is_guarded);
+    if test.connected.iter().any(|name| lacks_guard(name) && !test.silent.contains(name)) {
         return Clearance::Unguarded;
     }
     let can_close = |peer: &Peer| peer.is_guarded && peer.is_alive() && !peer.is_frozen;

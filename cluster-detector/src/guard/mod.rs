@@ -9,25 +9,27 @@
 //! 3. Two nodes are connected again only when no report can follow: see [`gate`].
 //!
 //! Rules 1 and 3 use a *poll*: a daemon requests a [`ConnectionTest`] from its own node and from other daemons.
-//! Each daemon answers with a [`Summary`] of a test that began after the request.
+//! Each daemon answers with a [`Summary`] of a test that began after the request. The rules follow the connections,
+//! not the members: see [`participants`].
 //!
 //! [`global`]: https://www.erlang.org/doc/apps/kernel/global.html#prevent_overlapping_partitions
 
 mod gate;
 mod output;
+mod participants;
 mod poll;
 mod vote;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName};
+use cluster_core::{Liveness, NodeName, Obstacle};
 use cluster_datagram::Endpoint;
 
-use self::{gate::Gate, poll::Poll, vote::Vote};
-pub use self::{output::GuardOutput, poll::ConnectionTest};
+use self::{gate::Gate, participants::Participants, poll::Poll, vote::Vote};
+pub use self::{output::GuardOutput, participants::Participation, poll::ConnectionTest};
 use crate::{
     detector::{Detector, PROBE_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
@@ -42,11 +44,13 @@ const REQUESTS_MAX: usize = 4_096;
 /// Decides when the local node closes and opens connections. It uses the results and the messages of a
 /// [`Detector`] whose description [`is_guarded`](crate::Description::is_guarded).
 ///
-/// After each input of either machine, call [`Guard::advance`], and take the outputs of both.
+/// After each input of either machine, call [`Guard::advance`], and take the outputs of both. Keep each node that has a
+/// [`Guard::participation`] in the detector, even if it is no member.
 #[derive(Debug)]
 pub struct Guard {
     vote: Vote,
     gate: Gate,
+    participants: Participants,
     /// Poll of this daemon, and the number of the last one.
     poll: Option<Poll>,
     polls: u32,
@@ -76,6 +80,7 @@ impl Guard {
         Self {
             vote: Vote::new(disconnect_after),
             gate: Gate::default(),
+            participants: Participants::default(),
             poll: None,
             polls: 0,
             resumes_at: None,
@@ -85,10 +90,10 @@ impl Guard {
         }
     }
 
-    /// Requests the permission to connect a node. [`GuardOutput::Dial`] follows until `deadline`. If the node
-    /// `is_new`, no connection to it was lost. Then the deadline gives the permission, unless an attempt was refused.
+    /// Requests the permission to connect a node. [`GuardOutput::Dial`] follows until `deadline`. If the member
+    /// `is_new`, the deadline gives the permission, unless there is a sign of an earlier connection.
     pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
-        self.gate.request(name, is_new, deadline);
+        self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
 
     /// Handles a conclusion of the detector. If another machine has taken the address of a member, its daemon is
@@ -103,18 +108,48 @@ impl Guard {
         }
     }
 
-    /// Handles a new connection. It may lead to a later start without a guard, so it is not closed until the daemon
-    /// of its node has answered again.
-    pub fn handle_connection(&mut self, detector: &mut Detector, name: &NodeName, now: Instant) {
-        self.end_wait(name);
-        let id = NodeId::of(name);
-        if let Some(peer) = detector.peers.get_mut(id).filter(|peer| peer.is_alive() && peer.is_guarded) {
-            peer.is_reconnected = true;
-            detector.probe_again(id, now);
+    /// Sets the visible connections of the local node, which are the result of `erlang:nodes()`. Call it for each change.
+    pub fn set_connections(&mut self, detector: &mut Detector, names: BTreeSet<NodeName>, now: Instant) {
+        if names == *self.participants.connected() {
+            return;
         }
+        // A new connection may lead to a later start without a guard, so its daemon must answer again.
+        for id in names.difference(self.participants.connected()).map(NodeId::of) {
+            if let Some(peer) = detector.peers.get_mut(id) {
+                peer.is_reconnected |= peer.is_alive() && peer.is_guarded;
+                detector.probe_again(id, now);
+            }
+        }
+        self.participants.set_connected(names, now);
+        // A vote fails if a node has just joined or left, as in a deployment. The next one need not wait for its end.
+        if let Some(poll) = &mut self.poll {
+            poll.is_vote = false;
+        }
+        self.vote.postpone(now + step_time(detector));
     }
 
-    /// Ends the wait for a node, for example because it is no longer a member.
+    /// Returns why the detector must watch a node, or `None` if the guard does not need it.
+    #[must_use]
+    pub fn participation(&self, name: &NodeName) -> Option<Participation> {
+        self.participants.get(name)
+    }
+
+    /// Returns the nodes whose [`Guard::participation`] has changed since the last call.
+    pub fn take_changed_participants(&mut self) -> BTreeSet<NodeName> {
+        self.participants.take_changed()
+    }
+
+    /// Returns the connected nodes that would prevent a closing now, in the order of their names.
+    #[must_use]
+    pub fn obstacles(&self, detector: &Detector) -> Vec<Obstacle> {
+        let obstacle = |name| {
+            let id = NodeId::of(name);
+            participants::obstacle(name, detector.peers.get(id), self.vote.is_kept(id))
+        };
+        self.participants.connected().iter().filter_map(obstacle).collect()
+    }
+
+    /// Ends the wait for a node, because it is connected or no longer a member.
     pub fn end_wait(&mut self, name: &NodeName) {
         self.outputs.extend(self.gate.end_wait(name));
     }
@@ -153,7 +188,7 @@ impl Guard {
         let Some((began, requests)) = self.test.take() else { return };
         // After a pause of the node, its result describes the time before the pause.
         let Some(test) = test.filter(|_| now <= began + poll_time(detector)) else { return };
-        self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
+        self.vote.follow(detector, is_cut_off(detector, now), now);
         let ballot = self.vote.ballot(detector, &test, now);
         let summary = Summary { group: ballot.group, clearance: gate::clearance(&detector.peers, &test) };
         let leader = requests.iter().find(|(_, request)| request.is_vote && request.from.is_some());
@@ -173,7 +208,8 @@ impl Guard {
 
     /// Follows the detector and the time.
     pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
-        self.outputs.extend(self.vote.follow(detector, is_cut_off(detector, now), now));
+        self.vote.follow(detector, is_cut_off(detector, now), now);
+        self.participants.expire(&detector.peers, now);
         for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
             detector.test_port_of_unreachable(NodeId::of(&name), ConnectionAge::None);
         }

@@ -25,7 +25,7 @@ use crate::{
     peers::Peers,
 };
 
-const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, let each topology report all of them, and start other nodes as hidden";
+const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, and start other nodes as hidden";
 /// Time after which further votes show that another node disagrees. Before, two votes may only overlap.
 const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -68,7 +68,7 @@ impl Vote {
 
     /// Follows the conclusions of the detector. If the local node `is_cut_off`, its living peers count as
     /// unreachable too, unless their machines answer.
-    pub(super) fn follow(&mut self, detector: &Detector, is_cut_off: bool, now: Instant) -> Vec<GuardOutput> {
+    pub(super) fn follow(&mut self, detector: &Detector, is_cut_off: bool, now: Instant) {
         let peers = &detector.peers;
         let is_lost =
             |id: &NodeId| is_cut_off && peers.alive().contains(id) && !detector.has_reached_machine(*id);
@@ -81,13 +81,12 @@ impl Vote {
                 connection: Connection::Open,
             });
         }
-        let ended = self.unreachable.extract_if(.., |id, _| unreachable(id).is_none());
-        let removed = ended.filter(|(id, node)| peers.get(*id).is_none() && node.is_open());
-        let reason = || {
-            Reason::new("the node is no longer a member")
-                .with_help("lower `disconnect_after`, or raise `prune.after`")
-        };
-        removed.map(|(_, node)| GuardOutput::Kept(node.name, reason())).collect()
+        self.unreachable.retain(|id, _| unreachable(id).is_some());
+    }
+
+    /// Whether the last vote about an unreachable node has failed.
+    pub(super) fn is_kept(&self, id: NodeId) -> bool {
+        self.unreachable.get(&id).is_some_and(|node| matches!(node.connection, Connection::Kept(_)))
     }
 
     /// Returns the earliest time of the next vote.
@@ -230,7 +229,8 @@ impl Vote {
     fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
         if let Some(name) = self.outsider(peers, test, now) {
-            let reason = format!("{name} is connected, and is no member with `disconnect_after`");
+            let reason =
+                format!("{name} is connected, and has no daemon that answers with `disconnect_after`");
             return Some(Reason::new(reason).with_help(UNGUARDED_HELP));
         }
         let silent = voters.find(|name| test.silent.contains(name))?;

@@ -9,8 +9,8 @@ use std::{
 use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
-    Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
-    ReportDetails, Suspicion,
+    Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName,
+    Obstacle, Reason, ReportDetails, Suspicion,
 };
 
 use super::{
@@ -198,6 +198,12 @@ pub(super) fn print(
         }
     }
     print_failure_detector(out, known, now)?;
+    if let Some(obstacles) = &known.disconnect_obstacles {
+        writeln!(out, "\ndisconnect_after\n  {}in effect", if obstacles.is_empty() { "" } else { "not " })?;
+        for Obstacle { node, reason, help, .. } in obstacles {
+            writeln!(out, "    {}", plain(&format!("{node}: {reason}; {help}")))?;
+        }
+    }
     if !known.reported_by.is_empty() {
         writeln!(out, "\nreported by")?;
     }

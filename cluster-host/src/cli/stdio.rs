@@ -73,6 +73,8 @@ enum Message {
     ConnectionUp { node: NodeName },
     /// A connection was closed.
     ConnectionDown { node: NodeName, reason: String },
+    /// All visible Erlang connections, for `disconnect_after`.
+    VisibleNodes { nodes: Vec<NodeName> },
     /// A request for the text of `cluster-host explain`.
     Explain { node: String },
     /// A change of the local node. Its JSON is parsed later, so that an invalid one receives an answer.
@@ -114,19 +116,26 @@ fn read_line() -> io::Result<String> {
 /// parent process that does not read must not delay the daemon.
 pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentExit>> {
     let (exit, exited) = oneshot::channel();
+    let (revisions, sent_revision) = watch::channel(0);
     let (runtime, handle, events) = (Handle::current(), host.clone(), host.subscribe());
     thread::Builder::new()
         .name("stdio events".to_owned())
-        .spawn(move || send_events(&runtime, &handle, events))?;
+        .spawn(move || send_events(&runtime, &handle, events, &revisions))?;
     let (runtime, host, keep_alives) = (Handle::current(), host.clone(), watch::Sender::new(()));
     runtime.spawn(watch_parent(host.clone(), keep_alives.subscribe()));
     thread::Builder::new()
         .name("stdio".to_owned())
-        .spawn(move || exit.send(handle_messages(&runtime, &host, &keep_alives)))?;
+        .spawn(move || exit.send(handle_messages(&runtime, &host, &keep_alives, sent_revision)))?;
     Ok(exited)
 }
 
-fn send_events(runtime: &Handle, host: &HostHandle, mut events: Subscription<Event, Snapshot>) {
+/// Sends the events to the parent process, and the revision of the last one to `revisions`.
+fn send_events(
+    runtime: &Handle,
+    host: &HostHandle,
+    mut events: Subscription<Event, Snapshot>,
+    revisions: &watch::Sender<u64>,
+) {
     let mut first_round = Some(FirstRound::default());
     while let Some(delivery) = runtime.block_on(next_delivery(host, &mut events, &mut first_round)) {
         let end = events.cursor();
@@ -143,6 +152,7 @@ fn send_events(runtime: &Handle, host: &HostHandle, mut events: Subscription<Eve
         if sent.is_err() {
             return;
         }
+        revisions.send_replace(end.revision);
     }
 }
 
@@ -160,7 +170,7 @@ async fn next_delivery(
         let snapshot = host.members();
         if snapshot.revision <= events.cursor().revision && round.is_over(&snapshot, clock::now().instant) {
             *first_round = None;
-            send(&json!({ "type": "started" })).ok()?;
+            send_status(host, "started").await.ok()?;
         }
     }
     events.next().await
@@ -183,7 +193,12 @@ async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
     }
 }
 
-fn handle_messages(runtime: &Handle, host: &HostHandle, keep_alives: &watch::Sender<()>) -> ParentExit {
+fn handle_messages(
+    runtime: &Handle,
+    host: &HostHandle,
+    keep_alives: &watch::Sender<()>,
+    mut sent_revision: watch::Receiver<u64>,
+) -> ParentExit {
     while let Ok(line) = read_line()
         && !line.is_empty()
     {
@@ -191,6 +206,7 @@ fn handle_messages(runtime: &Handle, host: &HostHandle, keep_alives: &watch::Sen
             Ok(Message::Result { id, result }) => stdio::handle_result(id, result),
             Ok(Message::ConnectionUp { node }) => stdio::handle_connection(&node, Ok(())),
             Ok(Message::ConnectionDown { node, reason }) => stdio::handle_connection(&node, Err(&reason)),
+            Ok(Message::VisibleNodes { nodes }) => runtime.block_on(host.set_visible_nodes(nodes)),
             Ok(Message::Explain { node }) => {
                 let text = runtime.block_on(explain(host, &node));
                 drop(send(&json!({ "type": "explanation", "node": node, "text": text })));
@@ -199,11 +215,15 @@ fn handle_messages(runtime: &Handle, host: &HostHandle, keep_alives: &watch::Sen
                 let update = serde_json::from_value(update).map_err(|error| error.to_string());
                 let apply =
                     |update| runtime.block_on(host.update_node(update)).map_err(|error| error.to_string());
-                drop(send(&json!({ "type": "updated", "error": update.and_then(apply).err() })));
+                let error = update.and_then(apply).err();
+                // The caller expects its change in the members.
+                let revision = host.members().revision;
+                drop(runtime.block_on(sent_revision.wait_for(|sent| *sent >= revision)));
+                drop(send(&json!({ "type": "updated", "error": error })));
             }
             Ok(Message::Ping) => {
                 if runtime.block_on(host.is_alive()) {
-                    drop(send(&json!({ "type": "pong" })));
+                    drop(runtime.block_on(send_status(host, "pong")));
                 }
             }
             Ok(Message::KeepAlive) => keep_alives.send_replace(()),
@@ -212,4 +232,13 @@ fn handle_messages(runtime: &Handle, host: &HostHandle, keep_alives: &watch::Sen
         }
     }
     ParentExit::Closed
+}
+
+/// Sends a message of this type. With `disconnect_after`, it has the nodes that prevent a closing.
+async fn send_status(host: &HostHandle, kind: &str) -> io::Result<()> {
+    let obstacles = async { host.explain(host.node()?).await?.disconnect_obstacles };
+    match obstacles.await {
+        Some(obstacles) => send(&json!({ "type": kind, "disconnect_obstacles": obstacles })),
+        None => send(&json!({ "type": kind })),
+    }
 }

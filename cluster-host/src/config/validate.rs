@@ -1,7 +1,7 @@
 //! Checks the options of strategies and connectors with their plugins.
 
 use cluster_core::{Reason, TopologyName};
-use cluster_plugin::{LoadError, PluginRegistry, RejectedPlugin, open_plugin};
+use cluster_plugin::{LoadError, PluginRegistry, RejectedPlugin, connectors::stdio, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
 
 use super::{
@@ -56,6 +56,9 @@ fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
             "the connector \"erlang\" does not support it",
             "use the package for Elixir and Erlang, or remove this option",
         )
+    } else if topologies().len() == 0 && stdio::is_enabled() {
+        // An application often has no topology in its tests. Other nodes can still connect it.
+        return None;
     } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.failure_detector) {
         (
             "closes only connections of the package for Elixir and Erlang, but the failure detector watches none",

@@ -25,7 +25,7 @@ mod restart;
 mod spec;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     pin::{Pin, pin},
     sync::Arc,
     time::Instant,
@@ -86,6 +86,8 @@ pub(crate) enum Command {
     UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
     /// Reports whether the parent process has stopped sending keep-alives.
     SetFrozen(bool),
+    /// Reports the visible Erlang connections of the parent process.
+    SetVisibleNodes(BTreeSet<NodeName>),
     /// Returns what a configuration would change.
     Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
     /// Applies a configuration.
@@ -354,7 +356,7 @@ impl Controller {
                 if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
                     (&mut self.detector, &input)
                 {
-                    detector.handle_connection(node);
+                    detector.end_wait(node);
                 }
                 self.membership.handle_connector(*connector, input, now);
             }
@@ -474,6 +476,11 @@ impl Controller {
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);
                 self.publish_local_node(clock::now());
+            }
+            Command::SetVisibleNodes(names) => {
+                if let Some(detector) = &mut self.detector {
+                    detector.set_visible_nodes(names);
+                }
             }
             Command::Compare(desired, answer) => {
                 let possible = self.active.can_become(&desired.config);

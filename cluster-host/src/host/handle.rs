@@ -129,6 +129,11 @@ impl HostHandle {
         let _stopped = self.commands.send(Command::SetFrozen(is_frozen)).await;
     }
 
+    /// Reports the visible Erlang connections of the parent process.
+    pub(crate) async fn set_visible_nodes(&self, names: Vec<NodeName>) {
+        let _stopped = self.commands.send(Command::SetVisibleNodes(names.into_iter().collect())).await;
+    }
+
     /// Waits until each topology has answered, at most ten seconds after the start of the host. Before that,
     /// members may be missing. [`Snapshot::is_complete`] returns whether all have answered.
     pub async fn wait_complete(&self) {

@@ -94,6 +94,11 @@ pub fn enable() {
     PARENT.get_or_init(Mutex::default);
 }
 
+/// Returns whether a parent process reads standard output.
+pub fn is_enabled() -> bool {
+    PARENT.get().is_some()
+}
+
 /// Handles the result of a request.
 pub fn handle_result(id: u64, result: OperationResult) {
     if let Some(request) = parent().and_then(|mut parent| parent.requests.get_mut(&id)?.result.take()) {
@@ -172,7 +177,7 @@ impl Connector for Stdio {
 
     fn validate(_config: &StdioConfig, _local: &LocalNode) -> Vec<ConfigError> {
         let message = "is only available in a process that was started with cluster-host run --stdio";
-        if PARENT.get().is_some() { Vec::new() } else { vec![ConfigError::new("", message)] }
+        if is_enabled() { Vec::new() } else { vec![ConfigError::new("", message)] }
     }
 
     async fn start(config: StdioConfig, ctx: ConnectorContext) -> Result<Self> {

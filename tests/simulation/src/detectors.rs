@@ -11,6 +11,7 @@ use cluster_core::{Liveness, Node, NodeName, PortState};
 use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::{
     ConnectionTest, Description, Detector, Guard, GuardOutput, Location, Message, NodeId, Options, Output,
+    Participation,
 };
 
 use crate::{Erlang, later_version};
@@ -90,6 +91,8 @@ struct Simulated {
     name: NodeName,
     detector: Detector,
     guard: Option<Guard>,
+    /// Nodes that [`Detectors::remove`] has taken from its list.
+    removed: BTreeSet<usize>,
     machine: Machine,
     /// Inputs that wait while the daemon is frozen.
     waiting: Vec<Input>,
@@ -159,6 +162,7 @@ impl Detectors {
                 name,
                 detector,
                 guard: None,
+                removed: BTreeSet::new(),
                 machine: Machine::Running,
                 waiting: Vec::new(),
                 buffer: None,
@@ -187,6 +191,7 @@ impl Detectors {
     /// Gives a daemon a member that is up, as a heartbeat does.
     pub fn introduce(&mut self, node: usize, member: usize) {
         let name = self.nodes[member].name.clone();
+        self.nodes[node].removed.remove(&member);
         self.nodes[node].detector.set_member(
             &name,
             Location::at(address(member).ip()),
@@ -282,13 +287,18 @@ impl Detectors {
     pub fn guard(&mut self, nodes: impl IntoIterator<Item = usize>, disconnect_after: Duration) {
         (0..self.nodes.len()).for_each(|one| (0..one).for_each(|other| self.erlang.connect(one, other)));
         for node in nodes {
-            let mut description = Description::new(Node::new(self.nodes[node].name.clone()), false);
-            description.is_guarded = true;
-            self.nodes[node].detector.set_local(description, self.origin + self.now);
-            self.nodes[node].guard = Some(Guard::new(disconnect_after));
-            self.follow(node);
+            self.set_guard(node, disconnect_after);
         }
         self.run_for(Duration::from_secs(1));
+    }
+
+    /// Gives a node a new guard.
+    pub fn set_guard(&mut self, node: usize, disconnect_after: Duration) {
+        let mut description = Description::new(Node::new(self.nodes[node].name.clone()), false);
+        description.is_guarded = true;
+        self.nodes[node].detector.set_local(description, self.origin + self.now);
+        self.nodes[node].guard = Some(Guard::new(disconnect_after));
+        self.follow(node);
     }
 
     /// Ends a daemon after its leave message.
@@ -302,8 +312,41 @@ impl Detectors {
 
     /// Removes a member from the list of one daemon.
     pub fn remove(&mut self, node: usize, member: usize) {
-        let name = self.nodes[member].name.clone();
-        self.nodes[node].detector.remove_member(&name, self.origin + self.now);
+        self.nodes[node].removed.insert(member);
+        self.set_unlisted(node, member);
+        self.follow(node);
+    }
+
+    /// Lets a daemon watch a node that is no member as long as its guard needs it.
+    fn set_unlisted(&mut self, node: usize, other: usize) {
+        let (name, now) = (self.nodes[other].name.clone(), self.origin + self.now);
+        let Some(participation) = self.participation(node, other) else {
+            return self.nodes[node].detector.remove_member(&name, now);
+        };
+        let is_connected = participation == Participation::Connected;
+        self.nodes[node].detector.set_member(&name, Location::at(address(other).ip()), is_connected, now);
+        self.nodes[node].detector.set_connected(&name, is_connected);
+    }
+
+    /// Returns why the guard of a node needs another node.
+    #[must_use]
+    pub fn participation(&self, node: usize, other: usize) -> Option<Participation> {
+        self.nodes[node].guard.as_ref()?.participation(&self.nodes[other].name)
+    }
+
+    /// Returns the obstacles that the guard of a node reports, each as `NUMBER CODE`.
+    #[must_use]
+    pub fn obstacles(&self, node: usize) -> Vec<String> {
+        let Simulated { detector, guard, .. } = &self.nodes[node];
+        let obstacles = guard.iter().flat_map(|guard| guard.obstacles(detector));
+        obstacles.map(|it| format!("{} {}", it.node.host(), it.reason_code)).collect()
+    }
+
+    /// Replaces a connection with a new one.
+    pub fn reconnect(&mut self, node: usize, other: usize) {
+        self.erlang.close(node, &[other]);
+        self.follow(node);
+        self.erlang.connect(node, other);
         self.follow(node);
     }
 
@@ -313,7 +356,7 @@ impl Detectors {
         let Simulated { detector, guard, .. } = &mut self.nodes[node];
         detector.set_connected(&name, is_connected);
         if let Some(guard) = guard.as_mut().filter(|_| is_connected) {
-            guard.handle_connection(detector, &name, self.origin + self.now);
+            guard.end_wait(&name);
         }
         self.follow(node);
     }
@@ -434,8 +477,11 @@ impl Detectors {
 
     /// Carries out the outputs of the guard of a node.
     fn follow_guard(&mut self, node: usize) {
+        let connected = self.erlang.nodes(node).into_iter().map(|it| self.nodes[it].name.clone()).collect();
         let Simulated { detector, guard: Some(guard), .. } = &mut self.nodes[node] else { return };
+        guard.set_connections(detector, connected, self.origin + self.now);
         guard.advance(detector, self.origin + self.now);
+        let changed = guard.take_changed_participants();
         let number = |name: &NodeName| name.host().parse().unwrap_or_default();
         for output in Vec::from_iter(std::iter::from_fn(|| guard.poll_output())) {
             match &output {
@@ -449,6 +495,11 @@ impl Detectors {
                 GuardOutput::Dial(..) | GuardOutput::Kept(..) => {}
             }
             self.decisions.push((self.now, node, output));
+        }
+        for other in changed.iter().map(number) {
+            if !(self.knows)(node, other) || self.nodes[node].removed.contains(&other) {
+                self.set_unlisted(node, other);
+            }
         }
     }
 

@@ -4,12 +4,12 @@
 
 use std::{ops::Range, time::Duration};
 
-use cluster_detector::GuardOutput;
+use cluster_detector::{GuardOutput, Participation};
 use simulation::{Detectors, Machine};
 
 const SEEDS: Range<u64> = 0..10;
-/// Report of the detector, and one vote.
-const CLOSING_MAX: Duration = ms(1_800);
+/// Report of the detector, and one vote. If two daemons start it together, it needs a second test.
+const CLOSING_MAX: Duration = ms(2_000);
 
 const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
@@ -170,7 +170,7 @@ fn a_new_connection_is_closed_only_if_the_daemon_has_answered_since() {
             cluster.set(0, Machine::Killed);
         }
         cluster.run_for(ms(10));
-        (1..4).for_each(|node| cluster.set_connected(node, 0, true));
+        (1..4).for_each(|node| cluster.reconnect(node, 0));
         cluster.run_for(ms(10));
         cluster.cut_off(cut_off);
         cluster.run_for(ms(30_000));
@@ -193,7 +193,7 @@ fn a_node_whose_daemon_has_just_left_prevents_the_closing() {
 #[test]
 fn a_node_without_a_guard_prevents_the_closing() {
     for (dead, reason) in [
-        (1, "s1@0 is connected, and is no member with `disconnect_after`"),
+        (1, "s1@0 is connected, and has no daemon that answers with `disconnect_after`"),
         (0, "the node runs without `disconnect_after`"),
     ] {
         let mut cluster = Detectors::new(1, 4);
@@ -247,14 +247,52 @@ fn a_dial_waits_until_neither_end_nor_a_peer_holds_a_stale_connection() {
 }
 
 #[test]
-fn the_wait_of_a_dial_ends_after_90_seconds_and_for_a_new_node_after_one_attempt() {
+fn the_wait_of_a_dial_ends_after_90_seconds() {
     let mut cluster = after_paused_machines(1);
     let began = cluster.now();
     while dial(&mut cluster, 1, 0, false).0.is_err() {
         assert!(cluster.now() < began + ms(95_000));
     }
     assert!(cluster.now() > began + ms(90_000));
-    assert_eq!(dial(&mut cluster, 2, 0, true), (Ok(()), ms(2_000)));
+}
+
+/// Node 4 has no memory of earlier connections.
+#[test]
+fn a_new_member_waits_for_one_attempt_unless_both_nodes_have_connections() {
+    for is_alone in [true, false] {
+        let mut cluster = after_paused_machines(1);
+        if is_alone {
+            cluster.erlang.close(4, &[1, 2, 3]);
+        }
+        cluster.set_guard(4, ms(0));
+        let (result, waited) = dial(&mut cluster, 4, 0, true);
+        assert_eq!((result.is_ok(), waited), (is_alone, ms(2_000)));
+    }
+}
+
+#[test]
+fn a_closed_node_is_remembered_for_15_minutes_after_its_removal() {
+    let mut cluster = guarded(1, 3, ms(0));
+    cluster.set(0, Machine::Off);
+    cluster.run_until(CLOSING_MAX, |cluster| has_closed(cluster, 1..3, 0..1));
+    (1..3).for_each(|node| cluster.remove(node, 0));
+    cluster.run_for(Duration::from_mins(14));
+    cluster.introduce(1, 0);
+    assert!(dial(&mut cluster, 1, 0, true).0.is_err());
+    assert_eq!(cluster.participation(2, 0), Some(Participation::Lost));
+    cluster.run_for(Duration::from_mins(2));
+    assert_eq!(cluster.participation(2, 0), None);
+}
+
+#[test]
+fn a_node_that_has_ended_is_not_remembered() {
+    let mut cluster = guarded(1, 4, ms(0));
+    cluster.leave(0);
+    cluster.set(0, Machine::Off);
+    cluster.set(1, Machine::Killed);
+    cluster.erlang.close(2, &[0, 1]);
+    cluster.run_for(ms(3_000));
+    assert_eq!([0, 1].map(|node| cluster.participation(2, node)), [None, None]);
 }
 
 #[test]
@@ -319,16 +357,40 @@ fn heal(cluster: &mut Detectors, size: usize, random: &mut fastrand::Rng) {
     }
 }
 
-/// Such a node is a pod that is not ready. It knows all nodes, and so can lead a vote.
+/// Node 0 is a pod that is not ready, and node 1 drains.
 #[test]
-fn a_node_with_a_guard_that_is_no_member_prevents_the_closing() {
-    for unlisted in 1..4 {
-        let mut cluster = guarded(1, 4, ms(0));
-        (0..4).filter(|node| *node != unlisted).for_each(|node| cluster.remove(node, unlisted));
-        cluster.set(0, Machine::Off);
-        cluster.run_for(ms(30_000));
-        assert_eq!(closings(&cluster, &(0..4)), []);
+fn a_connected_node_takes_part_whatever_the_lists_contain() {
+    for (seed, dead) in SEEDS.flat_map(|seed| [(seed, 0), (seed, 1), (seed, 2)]) {
+        let mut cluster = Detectors::with(seed, 5, ms(800), |_, member| member != 0);
+        cluster.guard(0..5, ms(0));
+        [0, 2, 3, 4].into_iter().for_each(|node| cluster.remove(node, 1));
+        assert_eq!(cluster.obstacles(4), [""; 0]);
+        cluster.set(dead, Machine::Off);
+        cluster.run_until(CLOSING_MAX, |cluster| closings(cluster, &(0..5)).len() == 4);
     }
+}
+
+#[test]
+fn a_node_that_hangs_and_then_dies_is_closed() {
+    for (seed, size) in (0..20).flat_map(|seed| [(seed, 2), (seed, 5)]) {
+        let mut cluster = guarded(seed, size, ms(0));
+        cluster.set(0, Machine::Frozen);
+        (1..size).for_each(|node| cluster.remove(node, 0));
+        cluster.run_for(ms(200 * seed * seed));
+        cluster.set(0, Machine::Off);
+        cluster.run_until(CLOSING_MAX + ms(3_000), |cluster| has_closed(cluster, 1..size, 0..1));
+    }
+}
+
+#[test]
+fn the_obstacles_are_known_before_a_death() {
+    let mut cluster = Detectors::with(1, 6, ms(800), |_, member| member != 0);
+    cluster.set(0, Machine::Killed);
+    cluster.guard(2..6, ms(0));
+    cluster.set(2, Machine::Killed);
+    cluster.set(3, Machine::Frozen);
+    cluster.run_for(ms(10_000));
+    assert_eq!(cluster.obstacles(5), ["0 unanswered", "1 option_missing", "2 stopped", "3 frozen"]);
 }
 
 #[test]

@@ -195,6 +195,7 @@ pub(crate) fn explanation(name: &str) -> Explanation {
         is_version_unsupported: false,
         suspicion: None,
         disconnect: None,
+        disconnect_obstacles: None,
         damped_until: None,
     }
 }

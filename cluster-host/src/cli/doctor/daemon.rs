@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_client::{Client, Error as ClientError, Members, Reload, Topology};
 use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Reason,
+    ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Obstacle, Reason,
     ReasonCode, TopologyName,
 };
 use cluster_sdk::Check;
@@ -40,6 +40,8 @@ pub(super) struct DaemonState {
     topologies: BTreeMap<TopologyName, Topology>,
     /// Details of members, first of those that are not up.
     explanations: BTreeMap<NodeName, Explanation>,
+    /// `None` without `disconnect_after`.
+    obstacles: Option<Vec<Obstacle>>,
     /// Result of a dry run of a reload.
     reload: Result<Reload, ClientError>,
 }
@@ -118,9 +120,27 @@ impl Daemon {
         let fix = fix.unwrap_or("fix the failed checks above; the daemon reconnects automatically");
         Some(Check::fail("connection", details, fix))
     }
-}
 
-impl Daemon {
+    /// Adds the checks that need no configuration file. The daemon of the package for Elixir has none.
+    pub(super) fn check_without_config(&self, report: &mut Report) {
+        let mut add = |check| report.add(Phase::Daemon, &Subject::default(), check);
+        if let Self::Unreachable(reason) = self {
+            add(Check::fail("daemon", reason.message(), "set --api to the address of a running daemon"));
+        }
+        let Some(state) = self.state() else { return };
+        add(Check::pass("daemon", format!("it responds at {}", state.address)));
+        add(state.check_local_node());
+        state.check_disconnect().into_iter().for_each(add);
+        for (name, topology) in &state.topologies {
+            report.add(Phase::Daemon, &Subject::topology(name.as_str()), check_health(topology));
+        }
+        for node in state.explanations.keys() {
+            if let Some(check) = self.check_connection(node) {
+                report.add(Phase::Daemon, &Subject { topology: None, node: Some(node.to_string()) }, check);
+            }
+        }
+    }
+
     /// Adds the checks of the daemon, and the health that it reports for these topologies.
     pub(super) async fn check(
         &self,
@@ -149,6 +169,7 @@ impl Daemon {
             Self::Running(state) => {
                 add(state.check_config(loaded));
                 add(state.check_local_node());
+                state.check_disconnect().into_iter().for_each(&mut add);
                 if let Some(config) = &loaded.config.failure_detector {
                     state
                         .check_failure_detector(config, &loaded.config.cluster)
@@ -179,6 +200,10 @@ impl DaemonState {
                 explanations.insert(member.name.clone(), explanation);
             }
         }
+        let obstacles = match members.members.iter().find(|member| member.is_self) {
+            Some(local) => client.explain(&local.name).await?.disconnect_obstacles,
+            None => None,
+        };
         let reload = client.reload_dry_run().await;
         let topologies = topologies.topologies.into_iter();
         Ok(Self {
@@ -186,6 +211,7 @@ impl DaemonState {
             members,
             topologies: topologies.map(|topology| (topology.name.clone(), topology)).collect(),
             explanations,
+            obstacles,
             reload,
         })
     }
@@ -243,6 +269,19 @@ impl DaemonState {
             )
         });
         isolated.into_iter().chain(checks).collect()
+    }
+
+    /// Checks that `disconnect_after` is in effect, if it is set.
+    fn check_disconnect(&self) -> Vec<Check> {
+        const NAME: &str = "disconnect_after";
+        let fail = |Obstacle { node, reason, help, .. }: &Obstacle| {
+            Check::fail(NAME, format!("{node} prevents it: {reason}"), help)
+        };
+        match self.obstacles.as_deref() {
+            None => Vec::new(),
+            Some([]) => vec![Check::pass(NAME, "it is in effect")],
+            Some(obstacles) => obstacles.iter().map(fail).collect(),
+        }
     }
 
     /// Checks that the local node is up.

@@ -22,12 +22,16 @@ use super::{
     report::{Phase, Report, Subject},
     topology::TopologyCheck,
 };
-use crate::{config::LoadedConfig, net::CredentialFiles};
+use crate::{
+    config::{Config, LoadedConfig},
+    net::CredentialFiles,
+};
 
 /// Options of `doctor`.
 #[derive(Debug)]
 pub(super) struct DoctorRequest {
-    pub(super) config: PathBuf,
+    /// `None` if only the running daemon is checked.
+    pub(super) config: Option<PathBuf>,
     /// The only topology to check.
     pub(super) topology: Option<String>,
     /// The only node to check.
@@ -53,13 +57,18 @@ pub(super) async fn examine(
     registry: &mut PluginRegistry,
 ) -> Result<Report, UnknownTopology> {
     let mut report = Report::default();
-    let Some(loaded) = configuration::check(&request.config, registry, &mut report) else {
+    let Some(config) = &request.config else {
+        read_daemon(request, None).await.check_without_config(&mut report);
+        report.add(Phase::Daemon, &Subject::default(), Check::skipped("other checks", "they need --config"));
+        return Ok(report);
+    };
+    let Some(loaded) = configuration::check(config, registry, &mut report) else {
         let skipped = Check::skipped("other checks", "they need a valid configuration");
         report.add(Phase::Daemon, &Subject::default(), skipped);
         return Ok(report);
     };
     let topologies = select_topologies(request, &loaded)?;
-    let daemon = read_daemon(request, &loaded).await;
+    let daemon = read_daemon(request, Some(&loaded.config)).await;
     let DoctorRequest { node, time_limit, .. } = request;
     let check = TopologyCheck {
         loaded: &loaded,
@@ -83,13 +92,13 @@ pub(super) async fn examine(
     Ok(report)
 }
 
-async fn read_daemon(request: &DoctorRequest, loaded: &LoadedConfig) -> Daemon {
+async fn read_daemon(request: &DoctorRequest, config: Option<&Config>) -> Daemon {
     if request.without_daemon {
         return Daemon::Skipped;
     }
-    let address = request.api.clone().or_else(|| loaded.config.api.listen.clone().map(Address::from));
+    let address = request.api.clone().or_else(|| config?.api.listen.clone().map(Address::from));
     match request.credentials.client(address) {
-        Ok(client) => Daemon::read(&client, loaded.config.node.as_ref().map(|node| &node.name)).await,
+        Ok(client) => Daemon::read(&client, config.and_then(|it| Some(&it.node.as_ref()?.name))).await,
         Err(error) => Daemon::Unreachable(error.to_string().into()),
     }
 }
@@ -104,7 +113,7 @@ fn select_topologies(
         Some(name) => Ok(vec![name.clone()]),
         None => Err(UnknownTopology {
             requested: requested.clone(),
-            file: request.config.clone(),
+            file: loaded.file().to_owned(),
             topologies: all.map(ToString::to_string).collect(),
         }),
     }

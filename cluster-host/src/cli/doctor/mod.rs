@@ -44,6 +44,7 @@ Examples:
   cluster-host doctor --config cluster.toml
   cluster-host doctor --config cluster.toml --topology shop --node app@10.0.0.7
   cluster-host doctor --config cluster.toml --without-daemon --json    # before the first start
+  cluster-host doctor --api unix:/run/shop.sock    # a daemon without a file, as in Elixir
 
 Exit codes: 0 no check failed, 1 a check failed, 2 wrong usage.";
 
@@ -51,9 +52,9 @@ Exit codes: 0 no check failed, 1 a check failed, 2 wrong usage.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct DoctorArgs {
-    /// Configuration file (TOML)
-    #[arg(long, value_name = "FILE", default_value = "cluster.toml")]
-    config: PathBuf,
+    /// Configuration file (TOML) [default: cluster.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     directory: DirectoryArgs,
     /// Check only this topology
@@ -115,8 +116,10 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
     // Errors of the plugin directory are reported if a topology needs a plugin.
     let mut registry = plugins::registry(&args.directory.plugins)?;
     let (api, credentials) = args.api.parts();
+    let default = PathBuf::from("cluster.toml");
+    let needs_file = api.is_none() || args.topology.is_some() || args.node.is_some() || default.exists();
     let request = DoctorRequest {
-        config: args.config,
+        config: args.config.or_else(|| needs_file.then_some(default)),
         topology: args.topology,
         node: args.node,
         api,

@@ -1,34 +1,50 @@
 //! Runs the [`Guard`] of `disconnect_after` with the parent process, which owns the Erlang connections.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, Reason, membership::Effect};
+use cluster_core::{NodeName, Obstacle, Reason, membership::Effect};
 use cluster_detector::{ConnectionTest, Detector, Guard, GuardOutput};
 use cluster_plugin::connectors::stdio;
 use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 /// Share of the deadline of an attempt in which it may wait. The rest is for the connection.
 const WAIT_SHARE: f64 = 0.4;
+/// Time before the warning about an obstacle. Each node that starts or stops is one for a moment.
+const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(in crate::controller) struct GuardRuntime {
     pub(super) guard: Guard,
+    /// Connections that the guard has not received yet. It needs the detector, which may start later.
+    pub(super) visible_nodes: Option<BTreeSet<NodeName>>,
     /// Test that the parent process runs.
     tests: JoinSet<Option<ConnectionTest>>,
     /// Attempts to connect that wait for a permission, with the times of their requests.
     held: BTreeMap<NodeName, Vec<(Effect, Instant)>>,
     /// Attempts that are decided. The controller has not taken them yet.
     pub(super) decided: Vec<(Effect, Result<(), Reason>)>,
+    /// Nodes that prevent a closing, each with the time of its warning until that is logged.
+    obstacles: BTreeMap<NodeName, Option<Instant>>,
+    /// Whether such a warning was logged since the option was last in effect.
+    has_warned: bool,
 }
 
 impl GuardRuntime {
     pub(super) fn new(disconnect_after: Duration) -> Self {
         let guard = Guard::new(disconnect_after);
-        Self { guard, tests: JoinSet::new(), held: BTreeMap::new(), decided: Vec::new() }
+        Self {
+            guard,
+            visible_nodes: None,
+            tests: JoinSet::new(),
+            held: BTreeMap::new(),
+            decided: Vec::new(),
+            obstacles: BTreeMap::new(),
+            has_warned: false,
+        }
     }
 
     /// Holds an attempt to connect, until it appears in `decided`.
@@ -50,8 +66,31 @@ impl GuardRuntime {
         Some(self.tests.join_next().await?.ok().flatten())
     }
 
+    /// Logs each lasting obstacle once. Nodes with the same cause share a line.
+    pub(super) fn log_obstacles(&mut self, detector: &Detector, now: Instant) {
+        let earlier = std::mem::take(&mut self.obstacles);
+        let mut lines = BTreeMap::<_, Vec<String>>::new();
+        for Obstacle { node, reason, help, .. } in self.guard.obstacles(detector) {
+            let mut warn_at = earlier.get(&node).copied().unwrap_or(Some(now + OBSTACLE_TIME_MIN));
+            if warn_at.take_if(|at| *at <= now).is_some() {
+                lines.entry((reason, help)).or_default().push(node.to_string());
+            }
+            self.obstacles.insert(node, warn_at);
+        }
+        for ((reason, help), nodes) in lines {
+            warn!(nodes = %nodes.join(","), reason, help, "disconnect_after not in effect");
+            self.has_warned = true;
+        }
+        if self.obstacles.is_empty() && std::mem::take(&mut self.has_warned) {
+            info!("disconnect_after in effect");
+        }
+    }
+
     /// Advances the guard, and carries out its outputs.
     pub(super) fn advance(&mut self, detector: &mut Detector, now: Instant) {
+        if let Some(names) = self.visible_nodes.take() {
+            self.guard.set_connections(detector, names, now);
+        }
         self.guard.advance(detector, now);
         while let Some(output) = self.guard.poll_output() {
             match output {

@@ -1,11 +1,11 @@
-//! Locations of the members: the IP addresses of their machines, and the addresses that they advertise.
+//! Locations of the watched nodes: the IP addresses of their machines, and the addresses that they advertise.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     net::{IpAddr, SocketAddr},
 };
 
-use cluster_core::{Member, NodeName};
+use cluster_core::{ConnectionState, Member, NodeName};
 use cluster_detector::Location;
 use tokio::{net::lookup_host, task::JoinSet};
 
@@ -18,11 +18,18 @@ const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
-    members: BTreeMap<NodeName, Entry>,
+    nodes: BTreeMap<NodeName, Entry>,
     /// Members whose host names wait for a lookup.
     waiting: VecDeque<NodeName>,
     /// Lookups, with their host names and results.
     lookups: JoinSet<(NodeName, Vec<String>, Vec<IpAddr>)>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct MemberStatus {
+    /// Whether the member is up, so that it probably answers.
+    pub(super) is_up: bool,
+    pub(super) is_connected: bool,
 }
 
 #[derive(Debug, Default)]
@@ -30,8 +37,8 @@ struct Entry {
     /// Host names and IP addresses, without ports.
     hosts: Vec<String>,
     location: Location,
-    /// Whether the member is up, so that it probably answers.
-    is_expected: bool,
+    /// `None` for a node that only the guard needs.
+    member: Option<MemberStatus>,
     /// Whether the location is complete enough for the first probe, which decides about a saved member.
     is_known: bool,
     is_waiting: bool,
@@ -39,22 +46,20 @@ struct Entry {
 
 impl Hosts {
     pub(super) fn names(&self) -> impl Iterator<Item = &NodeName> {
-        self.members.keys()
+        self.nodes.keys()
     }
 
-    /// Returns the location of a member, and whether it is expected to answer. Returns `None` if it has no address,
-    /// and its first lookup has not ended.
-    pub(super) fn get(&self, name: &NodeName) -> Option<(Location, bool)> {
-        let entry = self.members.get(name).filter(|entry| entry.is_known)?;
-        Some((entry.location.clone(), entry.is_expected))
+    /// Returns the location of a node. Returns `None` if it has no address, and its first lookup has not ended.
+    pub(super) fn location(&self, name: &NodeName) -> Option<Location> {
+        self.nodes.get(name).filter(|entry| entry.is_known).map(|entry| entry.location.clone())
     }
 
-    pub(super) fn contains(&self, name: &NodeName) -> bool {
-        self.members.contains_key(name)
+    pub(super) fn member(&self, name: &NodeName) -> Option<MemberStatus> {
+        self.nodes.get(name)?.member
     }
 
     /// Adds or updates a member. `source` is the address from which its heartbeats arrive.
-    pub(super) fn set(&mut self, member: &Member, source: Option<IpAddr>) {
+    pub(super) fn set_member(&mut self, member: &Member, source: Option<IpAddr>) {
         let source = source.map(|source| source.to_string());
         let mut hosts = Vec::new();
         let candidates = member.addresses.iter().map(String::as_str).take(ADDRESSES_MAX - 1);
@@ -65,9 +70,24 @@ impl Hosts {
                 hosts.push(host);
             }
         }
-        let entry = self.members.entry(member.name.clone()).or_default();
-        entry.is_expected = member.is_up();
+        let entry = self.nodes.entry(member.name.clone()).or_default();
+        let mut connections = member.topologies.iter().map(|topology| topology.connection);
+        let is_connected = connections.any(|it| matches!(it, ConnectionState::Up | ConnectionState::Unknown));
+        entry.member = Some(MemberStatus { is_up: member.is_up(), is_connected });
         entry.location.advertised = advertised_address(member);
+        self.set_hosts(&member.name, hosts);
+    }
+
+    /// Adds a node that is no member, at the host in its name. A former member keeps its location.
+    pub(super) fn set_unlisted(&mut self, name: &NodeName) {
+        match self.nodes.get_mut(name) {
+            Some(entry) => entry.member = None,
+            None => self.set_hosts(name, vec![without_port(name.host())]),
+        }
+    }
+
+    fn set_hosts(&mut self, name: &NodeName, hosts: Vec<String>) {
+        let entry = self.nodes.entry(name.clone()).or_default();
         let has_changed = entry.hosts != hosts;
         if has_changed {
             entry.location.hosts = hosts.iter().filter_map(|host| host.parse().ok()).collect();
@@ -75,19 +95,19 @@ impl Hosts {
         }
         entry.is_known |= entry.location != Location::default();
         if has_changed {
-            self.resolve(&member.name);
+            self.resolve(name);
         }
     }
 
     pub(super) fn remove(&mut self, name: &NodeName) {
-        if self.members.remove(name).is_some_and(|entry| entry.is_waiting) {
+        if self.nodes.remove(name).is_some_and(|entry| entry.is_waiting) {
             self.waiting.retain(|other| other != name);
         }
     }
 
     /// Looks up the host names of a member, if it has any.
     pub(super) fn resolve(&mut self, name: &NodeName) {
-        let Some(entry) = self.members.get_mut(name).filter(|entry| !entry.is_waiting) else { return };
+        let Some(entry) = self.nodes.get_mut(name).filter(|entry| !entry.is_waiting) else { return };
         if entry.hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
             entry.is_waiting = true;
             self.waiting.push_back(name.clone());
@@ -99,14 +119,14 @@ impl Hosts {
         loop {
             while self.lookups.len() < LOOKUPS_MAX
                 && let Some(name) = self.waiting.pop_front()
-                && let Some(entry) = self.members.get_mut(&name)
+                && let Some(entry) = self.nodes.get_mut(&name)
             {
                 entry.is_waiting = false;
                 self.lookups.spawn(look_up(name, entry.hosts.clone()));
             }
             let Some(joined) = self.lookups.join_next().await else { return std::future::pending().await };
             if let Ok((name, hosts, resolved)) = joined
-                && let Some(entry) = self.members.get_mut(&name)
+                && let Some(entry) = self.nodes.get_mut(&name)
                 && entry.hosts == hosts
             {
                 if !resolved.is_empty() {

@@ -15,11 +15,11 @@ use std::{
 };
 
 use cluster_core::{
-    ConnectionState, Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason,
-    Snapshot, membership::Effect,
+    Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason, Snapshot,
+    membership::Effect,
 };
 use cluster_datagram::Version;
-use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS};
+use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, Participation};
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
 
@@ -187,24 +187,38 @@ impl FailureDetector {
     /// Follows a change of a member. `None` means that it was removed.
     pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
         if let Some(member) = member.filter(|member| !member.is_self && membership.is_watched(member)) {
-            if member.is_up() && member.evidence.answered && !self.hosts.contains(name) {
-                self.restored.insert(name.clone(), member.incarnation);
+            if self.hosts.member(name).is_none() {
+                if member.is_up() && member.evidence.answered {
+                    self.restored.insert(name.clone(), member.incarnation);
+                }
+                if let Some(detector) = &mut self.detector {
+                    detector.report_again(name, clock::now().instant);
+                }
             }
-            self.hosts.set(member, membership.heartbeat_source(name));
+            self.hosts.set_member(member, membership.heartbeat_source(name));
             self.locate(name);
-            let is_connected = member
-                .topologies
-                .iter()
-                .any(|it| matches!(it.connection, ConnectionState::Up | ConnectionState::Unknown));
-            self.detector.iter_mut().for_each(|detector| detector.set_connected(name, is_connected));
+        } else {
+            self.restored.remove(name);
+            self.end_wait(name);
+            self.set_unlisted(name);
+        }
+    }
+
+    /// Watches a node that is no member as long as the guard needs it.
+    fn set_unlisted(&mut self, name: &NodeName) {
+        if self.participation(name).is_some() {
+            self.hosts.set_unlisted(name);
+            self.locate(name);
         } else {
             self.hosts.remove(name);
-            self.restored.remove(name);
-            self.guard.iter_mut().for_each(|runtime| runtime.guard.end_wait(name));
             if let Some(detector) = &mut self.detector {
                 detector.remove_member(name, clock::now().instant);
             }
         }
+    }
+
+    fn participation(&self, name: &NodeName) -> Option<Participation> {
+        self.guard.as_ref()?.guard.participation(name)
     }
 
     /// Returns the guard, if it can decide about attempts to connect. That needs the description of the local node.
@@ -212,10 +226,18 @@ impl FailureDetector {
         self.guard.as_mut().filter(|_| self.detector.is_some())
     }
 
-    /// Handles a new connection to a node, for `disconnect_after`.
-    pub(super) fn handle_connection(&mut self, name: &NodeName) {
-        if let (Some(runtime), Some(detector)) = (&mut self.guard, &mut self.detector) {
-            runtime.guard.handle_connection(detector, name, clock::now().instant);
+    /// Ends the wait of `disconnect_after` for a node that needs no attempt to connect any more.
+    pub(super) fn end_wait(&mut self, name: &NodeName) {
+        if let Some(runtime) = &mut self.guard {
+            runtime.guard.end_wait(name);
+        }
+    }
+
+    /// Sets the visible Erlang connections of the local node, for `disconnect_after`.
+    pub(super) fn set_visible_nodes(&mut self, names: BTreeSet<NodeName>) {
+        if let Some(runtime) = &mut self.guard {
+            runtime.visible_nodes = Some(names);
+            self.flush();
         }
     }
 
@@ -238,16 +260,21 @@ impl FailureDetector {
                 explanation.is_version_unsupported =
                     version.is_some_and(|it| !it.supports(&Version::current()));
             }
-            let explain =
-                |it: &GuardRuntime| it.guard.explain(detector, &explanation.name, clock::now().instant);
-            explanation.disconnect = self.guard.as_ref().and_then(explain);
+            if let Some(GuardRuntime { guard, .. }) = &self.guard {
+                explanation.disconnect = guard.explain(detector, &explanation.name, clock::now().instant);
+                explanation.disconnect_obstacles =
+                    (explanation.name == *detector.name()).then(|| guard.obstacles(detector));
+            }
         }
     }
 
-    /// Passes the location of a member to the detector, if both are known.
+    /// Passes the location of a node to the detector, if both are known.
     fn locate(&mut self, name: &NodeName) {
-        if let (Some(detector), Some((location, is_expected))) = (&mut self.detector, self.hosts.get(name)) {
-            detector.set_member(name, location, is_expected, clock::now().instant);
+        let is_visible = self.participation(name) == Some(Participation::Connected);
+        if let (Some(detector), Some(location)) = (&mut self.detector, self.hosts.location(name)) {
+            let member = self.hosts.member(name).unwrap_or_default();
+            detector.set_member(name, location, member.is_up || is_visible, clock::now().instant);
+            detector.set_connected(name, member.is_connected || is_visible);
             if let Some(incarnation) = self.restored.remove(name) {
                 detector.restore_member(name, incarnation);
             }
@@ -318,8 +345,14 @@ impl FailureDetector {
 
     /// Carries out the outputs of the detector.
     fn flush(&mut self) {
-        if let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) {
-            guard.advance(detector, clock::now().instant);
+        if let (Some(runtime), Some(detector)) = (&mut self.guard, &mut self.detector) {
+            runtime.advance(detector, clock::now().instant);
+            for name in runtime.guard.take_changed_participants() {
+                match self.hosts.member(&name) {
+                    Some(_) => self.locate(&name),
+                    None => self.set_unlisted(&name),
+                }
+            }
         }
         while let Some(output) = self.detector.as_mut().and_then(Detector::poll_output) {
             match output {
@@ -337,7 +370,9 @@ impl FailureDetector {
                     if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
                         runtime.guard.handle_conclusion(detector, observation.liveness());
                     }
-                    self.observations.push((name, observation));
+                    if self.hosts.member(&name).is_some() {
+                        self.observations.push((name, observation));
+                    }
                 }
             }
         }
@@ -376,6 +411,9 @@ impl FailureDetector {
             }
         }
         let Some(detector) = &self.detector else { return };
+        if let Some(runtime) = &mut self.guard {
+            runtime.log_obstacles(detector, now);
+        }
         let silent: Vec<_> = self.hosts.names().filter(|name| !detector.is_alive(name)).cloned().collect();
         silent.iter().for_each(|name| self.hosts.resolve(name));
         let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();

@@ -1,0 +1,35 @@
+"""CoreDNS with the addresses of the nodes that are ready, as for a headless Service of Kubernetes."""
+
+import ctypes
+import subprocess
+import tempfile
+from pathlib import Path
+
+from cluster import spawn
+from network import address, libc
+
+QUERY = "shop.internal"
+CLONE_NEWNS = 0x20000
+
+
+class NameServer:
+    """Runs on the machine after the last node. Creating it gives this process its own /etc/resolv.conf."""
+
+    def __init__(self, network, size, directory):
+        self.nodes, self.directory = range(size), Path(tempfile.mkdtemp(dir=directory))
+        self.omit()
+        settings, resolver = self.directory / "Corefile", self.directory / "resolv.conf"
+        settings.write_text(f". {{\n hosts {self.directory}/hosts {{\n ttl 1\n reload 100ms\n }}\n}}\n")
+        resolver.write_text(f"nameserver {address(size)}\n")
+        if libc.unshare(CLONE_NEWNS):
+            raise OSError(ctypes.get_errno(), "cannot create a mount namespace")
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+        subprocess.run(["mount", "--bind", resolver, "/etc/resolv.conf"], check=True)
+        with network.inside(size):
+            spawn(["coredns", "-quiet", "-conf", settings])
+
+    def omit(self, *omitted):
+        """Lists all nodes except these."""
+        new = self.directory / "hosts.new"
+        new.write_text("".join(f"{address(node)} {QUERY}\n" for node in self.nodes if node not in omitted))
+        new.replace(self.directory / "hosts")
