@@ -39,6 +39,7 @@ struct Step {
     /// Nodes that a topology has reported.
     reported: Vec<(&'static str, NodeName)>,
     left: Vec<(&'static str, Node)>,
+    answered: Vec<NodeName>,
     has_connector_input: bool,
 }
 
@@ -89,6 +90,7 @@ impl Rules {
     pub(crate) fn handle_observation(&mut self, name: &NodeName, observation: &Observation) {
         if let Observation::Alive(node) = observation {
             self.answers.insert(name.clone(), (node.clone(), true));
+            self.step.answered.push(name.clone());
         } else if let Some((_, answers)) = self.answers.get_mut(name) {
             *answers = false;
         }
@@ -114,8 +116,12 @@ impl Rules {
         for member in &before {
             self.check_change(member, now);
         }
-        self.answers.retain(|name, _| self.snapshot.members.contains_key(name));
-        let Step { reported, left, .. } = std::mem::take(&mut self.step);
+        let Step { reported, left, answered, .. } = std::mem::take(&mut self.step);
+        for name in answered.iter().chain(before.iter().map(|member| &member.name)) {
+            if self.member(name).is_none() {
+                self.answers.remove(name);
+            }
+        }
         for (topology, node) in &left {
             let member = self.member(node.name());
             let is_earlier = member.is_some_and(|member| node.incarnation() < member.incarnation);
