@@ -170,9 +170,9 @@ impl Peer {
         self.is_guarded || (self.is_unreachable() && !self.is_described())
     }
 
-    /// Whether the connected node may run without the daemon that has described it, as after a rollback.
-    pub(crate) fn may_lack_daemon(&self) -> bool {
-        self.has_left || self.is_reconnected
+    /// Whether the daemon has left or stopped, whatever has become of its machine since.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_left || self.daemon_state == Some(Liveness::Stopped)
     }
 
     pub(crate) fn set_connected(&mut self, is_connected: bool) {

@@ -59,7 +59,8 @@ options(Argument) ->
     maps:foreach(fun check_option/2, Given),
     Environment = application:get_all_env(cluster_host),
     [invalid([Key], "has no effect in the environment of cluster_host without `topologies` or `query`; move it to the "
-        "options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment, Value =/= nil, not is_map_key(Key, Given)],
+        "options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment, Value =/= nil,
+        maps:get(Key, Given, nil) =/= Value],
     case maps:merge(Defaults, Given) of
         #{query := ignore} = Options when not is_map_key(topologies, Options) ->
             {[], Rest} = cluster_host_dns_cluster:take_topologies(Options),

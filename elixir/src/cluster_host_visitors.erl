@@ -9,6 +9,8 @@
 -define(REPORT_KEPT_MS, 3600000).
 %% A connection that ends later has another cause.
 -define(REPORT_AGE_MS_MAX, 2000).
+%% A node that answers later counts as a visitor.
+-define(CALL_MS_MAX, 2000).
 
 %% Logs the visitors that have just reported a loss of this node, or of the node whose connection has ended.
 -spec log(node(), #{binary() => term()}) -> ok.
@@ -17,7 +19,12 @@ log(Node, Members) ->
         "cluster-host: connection closed by global node=~ts visitor=~ts reason=\"the visitor is no member, and "
         "reaches only some nodes\" help=\"start it as a hidden node, with --hidden\"",
     Visitors = [Visitor || Visitor <- reporters([Node, node()]), not is_map_key(atom_to_binary(Visitor, utf8), Members)],
-    lists:foreach(fun(Visitor) -> logger:warning(Format, [Node, Visitor]) end, lists:usort(Visitors)).
+    Log = fun(Visitor) -> has_package(Visitor) orelse logger:warning(Format, [Node, Visitor]) end,
+    lists:foreach(fun(Visitor) -> spawn(fun() -> Log(Visitor) end) end, lists:usort(Visitors)).
+
+%% A pod that is not ready is no member either, and rightly reports each node that stops.
+has_package(Node) ->
+    lists:member(Node, nodes()) andalso rpc:call(Node, erlang, module_loaded, [cluster_host], ?CALL_MS_MAX) =:= true.
 
 %% No function returns the reports, so this reads a table of OTP 25 to 29. With another layout, nothing is logged.
 reporters(Lost) ->

@@ -42,6 +42,8 @@ defmodule DisconnectStatusTest do
     :ok = call(a, :application, :set_env, [[cluster_host: @guarded], [persistent: true]])
     assert {:error, {:invalid_configuration, text}} = call(a, :cluster_host, :start_link, [[topologies: []]])
     assert text =~ "failure_detector: has no effect in the environment"
+    overriding = [topologies: [], failure_detector: true]
+    assert {:error, {:invalid_configuration, ^text}} = call(a, :cluster_host, :start_link, [overriding])
     :ok = call(a, :application, :set_env, [[cluster_host: [query: "shop.test", start_timeout: 0]]])
     {:ok, _} = call(a, :application, :ensure_all_started, [:cluster_host])
     wait_until(fn -> status(a).status == :in_effect end)

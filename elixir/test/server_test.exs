@@ -53,7 +53,9 @@ defmodule ServerTest do
     wait_until(fn -> call(b, ClusterHost, :set_attributes, [[weight: nil]]) == :ok end)
     member = fn -> Enum.find(call(a, ClusterHost, :members, []), &(&1.name == b.name)) end
 
-    wait_until(fn -> match?(%{state: :leaving, attributes: all} when all == %{"role" => "api"}, member.()) end)
+    wait_until(fn ->
+      match?(%{state: :leaving, attributes: all} when all == %{"role" => "api"}, member.())
+    end)
 
     assert member.().reason_code == :draining
     assert others(a) == [b.name]

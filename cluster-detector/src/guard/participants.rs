@@ -82,15 +82,15 @@ pub(super) fn obstacle(name: &NodeName, peer: Option<&Peer>, is_kept: bool) -> O
             "its daemon has never answered",
             "give the node `disconnect_after` with the same secret and an open port, or start it with --hidden",
         ),
-        Some((Liveness::Unreachable, _)) if !is_kept => return None,
-        Some((Liveness::Unreachable, _)) => (
+        Some((liveness, peer)) if liveness == Liveness::Stopped || peer.has_ended() => {
+            ("stopped", "its daemon has ended", "start ClusterHost on the node, or stop the node")
+        }
+        Some((Liveness::Unreachable, peer)) if !is_kept && peer.may_be_guarded() => return None,
+        Some((Liveness::Unreachable, peer)) if peer.may_be_guarded() => (
             "unreachable",
             "its daemon is unreachable, but its connection was kept",
             "the log line `connection to an unreachable node kept` has the cause",
         ),
-        Some((liveness, peer)) if liveness == Liveness::Stopped || peer.has_left => {
-            ("stopped", "its daemon has ended", "start ClusterHost on the node, or stop the node")
-        }
         Some((liveness, peer)) if liveness == Liveness::Frozen || peer.is_frozen => {
             ("frozen", "the node or its daemon is paused", "let the node continue, or stop it")
         }

@@ -275,16 +275,19 @@ impl Unreachable {
 
 /// Returns why the connection to an unreachable node must stay, whatever the other nodes find.
 fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
+    let peer = detector.peers.get(NodeId::of(name));
     if !test.silent.contains(name) {
         let help = "allow the port of the failure detector for UDP and TCP";
         Some(Reason::new("the node answers over this connection").with_help(help))
     } else if detector.has_reached_machine(NodeId::of(name)) {
         Some("its machine answers again, so the node may be paused".into())
-    } else if !detector.peers.get(NodeId::of(name)).is_some_and(Peer::may_be_guarded) {
+    } else if peer.is_some_and(Peer::has_ended) {
+        Some("its daemon had ended before, so the node could connect again without waiting".into())
+    } else if !peer.is_some_and(Peer::may_be_guarded) {
         // Such a node would connect again without waiting.
         Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
-    } else if detector.peers.get(NodeId::of(name)).is_some_and(Peer::may_lack_daemon) {
-        Some("the node has just left or connected, and may run without `disconnect_after`".into())
+    } else if peer.is_some_and(|peer| peer.is_reconnected) {
+        Some("the node has just connected, and may run without `disconnect_after`".into())
     } else {
         None
     }

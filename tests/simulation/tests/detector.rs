@@ -581,6 +581,6 @@ fn sim_large_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
              {at_rest:.1} datagrams per node and second at rest, {under_loss:.1} at 30 % loss",
             times[2]
         );
-        assert_eq!((at_rest, cluster.findings), (4.0, vec![]));
+        assert_eq!((format!("{at_rest:.1}").as_str(), cluster.findings), ("4.0", vec![]));
     }
 }

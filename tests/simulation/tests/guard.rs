@@ -191,6 +191,19 @@ fn a_node_whose_daemon_has_just_left_prevents_the_closing() {
 }
 
 #[test]
+fn a_node_whose_daemon_has_ended_stays_an_obstacle_when_its_machine_dies() {
+    let mut cluster = guarded(1, 3, ms(3_000));
+    cluster.set(0, Machine::Killed);
+    cluster.run_for(ms(4_000));
+    cluster.set(0, Machine::Off);
+    for _ in 0..15 {
+        cluster.run_for(ms(1_000));
+        assert_eq!(cluster.obstacles(1), ["0 stopped"]);
+    }
+    assert!(reasons(&cluster, 1..3).iter().all(|reason| reason.starts_with("its daemon had ended before")));
+}
+
+#[test]
 fn a_node_without_a_guard_prevents_the_closing() {
     for (dead, reason) in [
         (1, "s1@0 is connected, and has no daemon that answers with `disconnect_after`"),
