@@ -20,6 +20,8 @@ from setups import ROOT
 
 HERE = Path(__file__).parent
 REPLY_SECONDS_MAX = 60
+# The grace period of `docker stop`.
+STOP_SECONDS_MAX = 10
 # Time in which no connection may be lost after the mesh is complete. `global` needs a few round trips.
 QUIET_SECONDS = 0.7
 
@@ -105,9 +107,10 @@ class Mesh:
         self.call_all(nodes, f"netsplit_node:send({self.names}, {self.variant.message_bytes})")
 
     def stop(self, node):
-        """Stops a node as a deployment does."""
+        """Stops a node as a deployment does: it is killed after a grace period."""
         self.processes[node].terminate()
-        self.processes.pop(node).wait()
+        wait_until(STOP_SECONDS_MAX, lambda: self.processes[node].poll() is not None)
+        self.kill(node)
 
     def kill(self, node):
         if process := self.processes.pop(node, None):
