@@ -24,13 +24,14 @@ WORKDIR /empty/cluster-host
 FROM ${BASE}
 COPY --from=files /release/*/bin/cluster-host /usr/bin/
 COPY --from=files /release/*/lib/cluster-host/plugins/*.so /usr/lib/cluster-host/plugins/
+COPY --from=files /release/*/lib/cluster-host/shipped.sha256 /usr/lib/cluster-host/
 COPY --from=files /release/*/cluster.toml /etc/cluster-host/
 COPY --from=files /release/*/*LICEN* /release/*/sbom/*.json /usr/share/doc/cluster-host/
 # The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
 COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /run/
 COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /var/lib/
-# The socket of the daemon, and its saved state.
-ENV RUNTIME_DIRECTORY=/run/cluster-host STATE_DIRECTORY=/var/lib/cluster-host
+# The saved state. The socket of the daemon is in /run/cluster-host.
+ENV STATE_DIRECTORY=/var/lib/cluster-host
 USER 65532:65532
 # Checks that the daemon responds. To check readiness, run `cluster-host ready`.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=5s CMD ["/usr/bin/cluster-host", "topologies"]

@@ -17,6 +17,7 @@ PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
 # Extension of plugin files.
 SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
+PLUGIN_FILES = $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)")
 # The shell does not expand `PREFIX=~/opt` in all cases.
 ROOT := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))
 
@@ -40,16 +41,19 @@ endif
 install: build ## Install them into ~/.local. Options: PREFIX, DESTDIR, PLUGINS
 	umask 022; mkdir -p "$(ROOT)/bin" "$(ROOT)/lib/cluster-host/plugins"
 	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/"
-	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)") "$(ROOT)/lib/cluster-host/plugins/"
+	scripts/shipped-list.sh "$(ROOT)/lib/cluster-host" $(PLUGIN_FILES)
+	install -m 644 $(PLUGIN_FILES) "$(ROOT)/lib/cluster-host/plugins/"
 
 .PHONY: uninstall
 uninstall: ## Remove the files of `make install`. Third-party plugins stay
 	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.$(SO)
+	rm -f "$(ROOT)/lib/cluster-host/shipped.sha256"
 	rmdir "$(ROOT)"/lib/cluster-host{/plugins,} 2>/dev/null || true
 
 .PHONY: plugins
 plugins: build ## Copy the plugins into plugins/, to run cluster-host without installing it
-	install -m 644 $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)") plugins/
+	scripts/shipped-list.sh "$(dir $(PROGRAM))" $(PLUGIN_FILES)
+	install -m 644 $(PLUGIN_FILES) plugins/
 
 .PHONY: elixir
 elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/

@@ -21,6 +21,7 @@ if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
 fi
 
 dir=$(mktemp -d)
+export STATE_DIRECTORY=$dir/state
 
 clean_up() {
     local code=$? running
@@ -106,7 +107,11 @@ show_members() {
 
 # This directory has only one plugin, because cluster-host checks every file of its plugin directory at the
 # start.
-install -d "$dir/plugins"
+install -d "$dir/plugins" "$dir/bin"
+install "$program" "$dir/bin/"
+program=$dir/bin/${program##*/}
+"$(dirname "$0")/shipped-list.sh" "$dir/bin" "$plugins"/libstrategy_{gossip,basic}.$so
+"$program" keygen "$dir/secret"
 install -m 644 "$plugins/libstrategy_gossip.$so" "$dir/plugins/"
 
 # A free UDP port. Only Linux lists the used ports in a file.
@@ -118,27 +123,22 @@ do :; done
 
 for name in alice bob carol; do
     cat >"$dir/$name.toml" <<TOML
-cluster = "demo"
-state.enabled = false
+secret = { file = "secret" }
+failure_detector = { bind = "127.0.0.1", port = $((port + 1)) }
 
 [node]
-name = "$name@127.0.0.1"
-
-[failure_detector]
-secret = "a long random string"
-port = $((port + 1))
-bind = "127.0.0.1"
+service = "$name"
+interface = "127.0.0.1"
 
 [topologies.lan]
-strategy = "gossip"
+strategy = "authenticated_gossip"
 config = { port = $port, multicast_if = "127.0.0.1" }
-connect = "none"
 TOML
 done
 
 cat <<TEXT
 ${bold}$("$program" --version)${plain}: three nodes on this machine find each other through UDP multicast.
-Each node has this configuration, with its own name:
+Each node has this configuration, with its own service:
 
 $dim$(sed 's/^./    &/' "$dir/alice.toml")$plain
 TEXT
@@ -211,7 +211,6 @@ tee -a "$dir/alice.toml" <<TOML | sed "s/^./    $dim&/; s/\$/$plain/"
 [topologies.inventory]
 strategy = "exec"
 config = { command = ["printf", 'dave@127.0.0.2\\nerin@127.0.0.3'] }
-connect = "none"
 failure_detector = false # these machines have no daemon
 TOML
 report alice "found dave" node_up dave

@@ -6,10 +6,13 @@ use std::{
     str::FromStr,
 };
 
+use rustix::fs::{Access, access};
+
 use crate::platform::RUN_DIRECTORY;
 
 /// Runtime directory of the systemd service. Only root can create a directory in `/run`.
 pub const SERVICE_DIRECTORY: &str = "/run/cluster-host";
+const SERVICE_SOCKET: &str = "cluster-host.sock";
 
 /// Address of the API: `unix:PATH`, `http://HOST:PORT` or `https://HOST:PORT`.
 ///
@@ -37,34 +40,72 @@ pub enum Address {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressError(String);
 
-/// Returns the socket of the daemon on this machine, if it runs with the default address.
+/// Name of one of several daemons on a machine, such as `api` of the systemd unit `cluster-host@api`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Instance(String);
+
+/// Returns the socket at which a daemon of this user listens by default.
 ///
-/// The daemon and its clients use the same rule:
+/// 1. If this user can write to `/run/cluster-host`, the socket is in that directory.
+/// 2. For root, it is in `/run`, and on macOS in `/var/run`.
+/// 3. For other users, it is in `$XDG_RUNTIME_DIR` or `/run/user/UID`.
+/// 4. If neither exists, as in containers, it is `/tmp/cluster-host-UID.sock`.
 ///
-/// - If systemd sets `$RUNTIME_DIRECTORY`, the socket is in that directory.
-/// - For root, it is in `/run/cluster-host` if that directory exists, otherwise in `/run`. Other variables
-///   are ignored, because services and login shells have different values. On macOS, it is in `/var/run`.
-/// - For other users, it is in `$XDG_RUNTIME_DIR` or `/run/user/UID`.
-/// - If neither exists, as in containers, it is `/tmp/cluster-host-UID.sock`.
+/// For an `instance`, the first `cluster-host` in the path becomes `cluster-host@INSTANCE`. `$RUNTIME_DIRECTORY` has no
+/// effect, because it belongs to the unit of the calling process.
 #[must_use]
-pub fn default_socket() -> PathBuf {
-    let user = rustix::process::geteuid();
-    let directory = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let (service, session) = (directory("RUNTIME_DIRECTORY"), directory("XDG_RUNTIME_DIR"));
-    let configured = service.or_else(|| session.filter(|_| !user.is_root()));
-    socket_path(user.as_raw(), configured.as_deref(), &Path::is_dir)
+pub fn default_socket(instance: Option<&Instance>) -> PathBuf {
+    let session = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
+    let is_writable = |path: &Path| access(path, Access::WRITE_OK).is_ok();
+    socket_path(rustix::process::geteuid().as_raw(), instance, session.as_deref(), &is_writable)
 }
 
-fn socket_path(user: u32, configured: Option<&Path>, is_dir: &dyn Fn(&Path) -> bool) -> PathBuf {
-    const FILE: &str = "cluster-host.sock";
-    let is_root = user == 0;
-    let (service, session) = (Path::new(SERVICE_DIRECTORY), PathBuf::from(format!("/run/user/{user}")));
-    match configured {
-        Some(directory) => directory.join(FILE),
-        None if is_root && is_dir(service) => service.join(FILE),
-        None if is_root => Path::new(RUN_DIRECTORY).join(FILE),
-        None if is_dir(&session) => session.join(FILE),
-        None => PathBuf::from(format!("/tmp/cluster-host-{user}.sock")),
+/// Returns the socket of this user's daemon if it exists, and otherwise that of an installed systemd service.
+pub(crate) fn find_socket(instance: Option<&Instance>) -> PathBuf {
+    let (own, service) = (default_socket(instance), service_directory(instance));
+    if own.exists() || !service.is_dir() { own } else { service.join(SERVICE_SOCKET) }
+}
+
+fn socket_path(
+    user: u32,
+    instance: Option<&Instance>,
+    session: Option<&Path>,
+    is_writable: &dyn Fn(&Path) -> bool,
+) -> PathBuf {
+    let (service, of_user) = (service_directory(instance), PathBuf::from(format!("/run/user/{user}")));
+    let file = format!("cluster-host{}.sock", suffix(instance));
+    match session {
+        _ if is_writable(&service) => service.join(SERVICE_SOCKET),
+        _ if user == 0 => Path::new(RUN_DIRECTORY).join(file),
+        Some(directory) => directory.join(file),
+        None if is_writable(&of_user) => of_user.join(file),
+        None => PathBuf::from(format!("/tmp/cluster-host{}-{user}.sock", suffix(instance))),
+    }
+}
+
+fn service_directory(instance: Option<&Instance>) -> PathBuf {
+    format!("{SERVICE_DIRECTORY}{}", suffix(instance)).into()
+}
+
+fn suffix(instance: Option<&Instance>) -> String {
+    instance.map(|name| format!("@{name}")).unwrap_or_default()
+}
+
+impl FromStr for Instance {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let is_valid =
+            !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+        is_valid
+            .then(|| Self(text.to_owned()))
+            .ok_or("the name of an instance has only letters, digits, `-`, `_` and `.`")
+    }
+}
+
+impl fmt::Display for Instance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }
 
@@ -161,16 +202,19 @@ mod tests {
 
     #[test]
     fn default_socket_depends_on_user_and_session() {
-        let path = |user, configured: Option<&str>, exists| {
-            socket_path(user, configured.map(Path::new), &|_| exists).display().to_string()
+        let path = |user, instance: &str, session: Option<&str>, writable: &str| {
+            let is_writable = |path: &Path| path == Path::new(writable);
+            socket_path(user, instance.parse().ok().as_ref(), session.map(Path::new), &is_writable)
+                .display()
+                .to_string()
         };
         let of_root =
             if cfg!(target_os = "macos") { "/var/run/cluster-host.sock" } else { "/run/cluster-host.sock" };
-        assert_eq!(path(0, None, false), of_root);
-        assert_eq!(path(0, None, true), "/run/cluster-host/cluster-host.sock");
-        assert_eq!(path(0, Some("/run/other"), true), "/run/other/cluster-host.sock");
-        assert_eq!(path(7, Some("/x"), true), "/x/cluster-host.sock");
-        assert_eq!(path(7, None, true), "/run/user/7/cluster-host.sock");
-        assert_eq!(path(7, None, false), "/tmp/cluster-host-7.sock");
+        assert_eq!(path(0, "", Some("/x"), ""), of_root);
+        assert_eq!(path(0, "", None, "/run/cluster-host"), "/run/cluster-host/cluster-host.sock");
+        assert_eq!(path(7, "api", None, "/run/cluster-host@api"), "/run/cluster-host@api/cluster-host.sock");
+        assert_eq!(path(7, "api", Some("/x"), "/run/cluster-host"), "/x/cluster-host@api.sock");
+        assert_eq!(path(7, "", None, "/run/user/7"), "/run/user/7/cluster-host.sock");
+        assert_eq!(path(7, "", None, ""), "/tmp/cluster-host-7.sock");
     }
 }

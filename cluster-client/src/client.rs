@@ -4,12 +4,12 @@ use cluster_core::{Cursor, Explanation, NodeName};
 use reqwest::{Method, header::HeaderValue};
 
 use crate::{
-    address::{Address, default_socket},
+    address::{Address, Instance, find_socket},
     error::{Error, ErrorKind},
     events::Events,
     filter::MemberFilter,
     http::{HttpClient, Response},
-    json::{Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
+    json::{Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
     update::Message,
     url::encode,
 };
@@ -35,15 +35,22 @@ pub struct Client {
 }
 
 impl Default for Client {
-    /// Creates a client of the daemon on this machine: see [`default_socket`].
+    /// Creates a client of the daemon on this machine: see [`Client::local`].
     fn default() -> Self {
-        let mut client = Self::new(Address::Unix(default_socket()));
-        client.http.is_default = true;
-        client
+        Self::local(None)
     }
 }
 
 impl Client {
+    /// Creates a client of a daemon on this machine: that of [this user](crate::default_socket), or else the systemd
+    /// service. The choice is made now, so start your unit after that service.
+    #[must_use]
+    pub fn local(instance: Option<&Instance>) -> Self {
+        let mut client = Self::new(Address::Unix(find_socket(instance)));
+        client.http.is_default = true;
+        client
+    }
+
     /// Creates a client of the daemon at an address. No request is sent yet.
     #[must_use]
     pub fn new(address: Address) -> Self {
@@ -158,6 +165,14 @@ impl Client {
     /// See [`ErrorKind`].
     pub async fn hooks(&self) -> Result<Hooks, Error> {
         self.get("/v1/hooks").await?.json()
+    }
+
+    /// Returns the version and the files of the daemon.
+    ///
+    /// # Errors
+    /// The daemon cannot be reached, or refuses the request.
+    pub async fn daemon(&self) -> Result<Daemon, Error> {
+        self.get("/v1/daemon").await?.json()
     }
 
     /// Reloads the configuration and the plugins of the daemon.

@@ -155,8 +155,9 @@ impl HttpClient {
             (Some(io::ErrorKind::ConnectionRefused), _) => self.not_running("no process listens there"),
             (Some(io::ErrorKind::PermissionDenied), Address::Unix(path)) => {
                 let user = owner(path).map_or_else(String::new, |owner| format!(" (user id {owner})"));
-                self.unreachable(ErrorKind::PermissionDenied, "permission denied")
-                    .with_help(format!("run the command as the user of the daemon{user}"))
+                self.unreachable(ErrorKind::PermissionDenied, "permission denied").with_help(format!(
+                    "run the command as the user of the daemon{user}, or join the group of the socket"
+                ))
             }
             _ => self.unreachable(ErrorKind::ConnectionFailed, root_cause(error)),
         }
@@ -173,7 +174,7 @@ impl HttpClient {
         let user = rustix::process::geteuid().as_raw();
         let other = owner(path).filter(|owner| *owner != user && *owner != 0);
         match other {
-            Some(owner) if self.is_default && !path.starts_with(SERVICE_DIRECTORY) => {
+            Some(owner) if self.is_default && !path.to_string_lossy().starts_with(SERVICE_DIRECTORY) => {
                 let cause = format!("the socket belongs to user id {owner}, not to you or root");
                 Err(self.unreachable(ErrorKind::UntrustedSocket, cause).with_help(format!(
                     "if you trust that user, set the address explicitly: --api {}",
@@ -186,7 +187,7 @@ impl HttpClient {
 
     fn not_running(&self, cause: &str) -> Error {
         self.unreachable(ErrorKind::NotRunning, cause).with_help(
-            "start the daemon with 'cluster-host run --config FILE', or set its address with --api or CLUSTER_HOST_API",
+            "start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API",
         )
     }
 

@@ -91,6 +91,22 @@ pub enum ResyncKind {
     Resync,
 }
 
+/// Response of `/v1/daemon`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct Daemon {
+    /// Version of the program, such as `0.1.0`.
+    pub version: String,
+    /// Absolute path of its configuration; null if it has no file.
+    pub config_file: Option<String>,
+    /// Absolute path of its plugin directory; null without one.
+    pub plugin_directory: Option<String>,
+    /// Versions of the daemons that answer the failure detector, and of the local one, by node. Empty without a failure
+    /// detector.
+    pub member_versions: BTreeMap<NodeName, String>,
+}
+
 /// Response of `/v1/topologies`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

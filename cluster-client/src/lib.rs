@@ -12,16 +12,16 @@ mod update;
 mod url;
 
 pub use self::{
-    address::{Address, AddressError, SERVICE_DIRECTORY, default_socket},
+    address::{Address, AddressError, Instance, SERVICE_DIRECTORY, default_socket},
     client::Client,
     error::{Error, ErrorKind},
     events::Events,
     filter::{FilterError, MemberFilter},
     http::Response,
     json::{
-        DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members, NodeUpdate,
-        Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync,
-        ResyncKind, Target, Topologies, Topology, UpdatedNode,
+        Daemon, DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members,
+        NodeUpdate, Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload,
+        Resync, ResyncKind, Target, Topologies, Topology, UpdatedNode,
     },
     update::{Message, Update},
     url::encode,

@@ -22,10 +22,20 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
     config: &Value,
 ) -> Result<PluginHandle, LoadError> {
+    // With a secret, a claim is not enough, and only the verified content is loaded.
+    let (verified, is_foreign) = match (source, &registry.secret_paths) {
+        (Source::File(plugin), Some(_)) => {
+            registry.shipped.verify(plugin).map_or((None, true), |it| (Some(it), false))
+        }
+        _ => (None, false),
+    };
+    let source = verified.as_ref().map_or(source, Source::File);
     let is_isolated = match isolation {
         IsolationConfig::InProcess => false,
         IsolationConfig::Process(_) => true,
-        IsolationConfig::ByPlugin => registry.program().is_some() && !runs_in_process_by_default(source),
+        IsolationConfig::ByPlugin => {
+            registry.program().is_some() && (is_foreign || !runs_in_process_by_default(source))
+        }
     };
     let program = registry.program().filter(|_| is_isolated);
     if is_isolated && program.is_none() {
@@ -34,7 +44,9 @@ pub fn open_plugin(
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
-            let launcher = crate::subprocess::Launcher::new(program, source, isolation.process(), config)?;
+            let hidden = registry.secret_paths.clone().unwrap_or_default();
+            let launcher =
+                crate::subprocess::Launcher::new(program, source, isolation.process(), config, hidden)?;
             Ok(Arc::new(launcher))
         }
         None => Ok(Arc::new(crate::loader::load(source)?)),

@@ -13,7 +13,7 @@ use crate::{
     inspect::{ExportId, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP},
     scan::{DirectoryError, PluginFile, Scan, scan},
     source::{BuiltinPlugin, Source},
-    trust::{TrustError, TrustPolicy},
+    trust::{ShippedList, TrustError, TrustPolicy},
 };
 
 /// The connector of topologies without `connect`.
@@ -49,6 +49,9 @@ pub struct PluginRegistry {
     scan: Scan,
     builtins: Vec<BuiltinPlugin>,
     policy: TrustPolicy,
+    pub(crate) shipped: ShippedList,
+    /// Paths with the secret of the cluster. `None` without such a secret.
+    pub(crate) secret_paths: Option<Vec<PathBuf>>,
     /// Program of plugin processes.
     program: Option<PathBuf>,
     /// Whether this program is linked statically. Then it has no dynamic loader.
@@ -101,7 +104,8 @@ impl PluginRegistry {
     #[must_use]
     pub fn rescan(&self) -> Self {
         let scanned = self.directory.as_deref().map(Self::scan).unwrap_or_default();
-        Self { builtins: self.builtins.clone(), program: self.program.clone(), ..scanned }
+        let shipped = ShippedList::new(self.shipped.path());
+        Self { shipped, builtins: self.builtins.clone(), program: self.program.clone(), ..scanned }
     }
 
     /// Adds a plugin that is linked into this program.
@@ -121,6 +125,38 @@ impl PluginRegistry {
     pub fn with_plugin_process(mut self, program: &Path) -> Self {
         self.program = Some(program.to_owned());
         self
+    }
+
+    /// Sets the file with the hashes of the plugins that were installed with this program, in the format of `sha256sum`.
+    #[must_use]
+    pub fn with_shipped_list(mut self, path: &Path) -> Self {
+        self.shipped = ShippedList::new(Some(path));
+        self
+    }
+
+    /// Keeps the secret of the cluster from other plugins: they run in processes of their own by default, which cannot
+    /// read these paths.
+    pub fn protect_secret(&mut self, paths: Vec<PathBuf>) {
+        let known = self.secret_paths.get_or_insert_default();
+        known.retain(|path| !paths.contains(path));
+        known.extend(paths);
+    }
+
+    /// Checks that a plugin may receive the secret of the cluster. Call [`PluginRegistry::protect_secret`] first.
+    ///
+    /// # Errors
+    /// The plugin is neither built in, nor in the list of [`PluginRegistry::with_shipped_list`].
+    pub fn check_shipped(&self, source: Source<'_>) -> Result<(), Reason> {
+        if !matches!(source, Source::File(plugin) if self.shipped.verify(plugin).is_none()) {
+            return Ok(());
+        }
+        let list = self.shipped.path().map(|path| format!(", according to {}", path.display()));
+        let message = format!(
+            "{source} does not receive the secret of the cluster: it was not installed with this program{}",
+            list.unwrap_or_default()
+        );
+        Err(Reason::new(message)
+            .with_help("install cluster-host again; if you trust the plugin, set `secret` in `config`"))
     }
 
     /// Applies `[plugins]`: checks the directory again, and rejects the files that are not allowed.
@@ -261,6 +297,7 @@ impl PluginRegistry {
 
     fn check_files(&mut self) {
         let Some(directory) = &self.directory else { return };
+        self.shipped = ShippedList::new(self.shipped.path());
         self.scan = scan(directory, &self.policy);
         if self.is_static {
             for PluginFile { path, result } in &mut self.scan.files {
@@ -308,9 +345,30 @@ impl PluginRegistry {
             _ if names.is_empty() => self.missing_plugin_help(),
             _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
         };
+        let help = match recipe(name) {
+            Some(recipe) if kind == ExportKind::Strategy && rejected.is_empty() => recipe.to_owned(),
+            _ => help,
+        };
         let cause = LookupErrorCause::Unknown { has_similar: similar.is_some() };
         LookupError { message, help, cause }
     }
+}
+
+/// Returns how to use a source that other tools have under this name.
+fn recipe(strategy: &str) -> Option<&'static str> {
+    Some(match strategy.to_ascii_lowercase().as_str() {
+        "consul" => "use the strategy `http`, with the recipe in docs/strategies/consul.md",
+        "nomad" => "use the strategy `http`, with the recipe in docs/strategies/nomad.md",
+        "static" => {
+            "for a fixed list, use the strategy `epmd`, with config = { hosts = [\"web@10.0.0.2\"] }; it needs no Erlang"
+        }
+        "ec2" | "ecs" | "aws" => {
+            "`ec2` and `ecs` are in the plugin strategy-ec2: run 'make install PLUGINS=ec2', or see docs/strategies/aws.md"
+        }
+        "serf" | "swim" | "memberlist" | "multicast" => "use the strategy `authenticated_gossip`",
+        "k8s" => "use the strategy `kubernetes`",
+        _ => return None,
+    })
 }
 
 #[allow(clippy::derivable_impls, reason = "`is_static` is true in a static build")]
@@ -321,6 +379,8 @@ impl Default for PluginRegistry {
             scan: Scan::default(),
             builtins: Vec::new(),
             policy: TrustPolicy::default(),
+            shipped: ShippedList::default(),
+            secret_paths: None,
             program: None,
             #[cfg(feature = "loader")]
             is_static: crate::loader::is_static_program(),

@@ -5,7 +5,7 @@ use std::{
     fmt,
     fs::File,
     io::{self, Read},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -107,6 +107,12 @@ impl Secret {
             return Err(SecretError::TooLarge(self.source()));
         }
         Ok(value)
+    }
+
+    /// Returns the path, if the secret is the content of a file.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        if let Source::File(path) = &self.0 { Some(path) } else { None }
     }
 
     /// Returns a description of the source without the value, such as the path of the file, for messages.

@@ -6,13 +6,11 @@ metadata:
 data:
   cluster.toml: |
     cluster = "shop"
+    # For the failure detector. A NetworkPolicy has to allow port 7950 for UDP and TCP between the pods.
+    secret = { env = "RELEASE_COOKIE" }
 
     [node]
     name = "shop@${POD_IP}"
-
-    # A NetworkPolicy has to allow port 7950 for UDP and TCP between the pods.
-    [failure_detector]
-    secret = { env = "RELEASE_COOKIE" }
 
     [topologies.shop]
     strategy = "kubernetes"

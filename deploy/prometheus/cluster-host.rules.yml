@@ -31,6 +31,20 @@ groups:
             cluster_topology_members_hash). Then run cluster-host members on one node of each group, and cluster-host explain
             NODE for a node that only one group has.
 
+      # A service whose instances have all left has no series, so the last hour counts too.
+      - alert: ClusterServiceDown
+        expr: >-
+          max by (cluster, service) (max_over_time(cluster_service_instances{job="cluster-host",state="up"}[1h]))
+          unless max by (cluster, service) (cluster_service_instances{job="cluster-host",state="up"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No instance of service {{ $labels.service }} is up in cluster {{ $labels.cluster }}"
+          description: >-
+            cluster-host members --attribute service=NAME prints the reason for each instance. If you have removed the
+            service, this alert ends after an hour.
+
       - alert: ClusterTopologyUnhealthy
         expr: cluster_topology_health{job="cluster-host",health=~"degraded|denied|stopped"} == 1
         for: 5m

@@ -158,3 +158,21 @@ tests:
             value: 1
           - labels: '{alertname="ClusterStateNotSaved"}'
             value: 1
+
+  # A service that fails, one whose instances leave, and one that only an isolated daemon has lost.
+  - interval: 1m
+    input_series:
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="billing",state="up"}'
+        values: "4 4 0x10"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="mail",state="up"}'
+        values: "2 2 stale"
+      - series: 'cluster_service_instances{job="cluster-host",instance="a",cluster="shop",service="web",state="up"}'
+        values: "9x12"
+      - series: 'cluster_service_instances{job="cluster-host",instance="b",cluster="shop",service="web",state="up"}'
+        values: "9 9 0x10"
+    promql_expr_test:
+      - expr: count by (service) (ALERTS{alertname="ClusterServiceDown",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{service="billing"}', value: 1 }
+          - { labels: '{service="mail"}', value: 1 }

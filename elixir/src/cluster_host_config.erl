@@ -143,7 +143,7 @@ start_message(Options) ->
     Config = (maps:without([query | ?OWN_OPTIONS], Options))#{
         failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
-        topologies => maps:from_list([{Name, topology(Name, Topology)} || #{name := Name, topology := Topology} <- Running])
+        topologies => maps:from_list([{Name, topology(Name, Topology, Options)} || #{name := Name, topology := Topology} <- Running])
     },
     #{
         config => value([], Config),
@@ -172,7 +172,7 @@ uses_cookie(Options) ->
     Cookie = erlang:get_cookie(),
     case failure_detector(Options) of
         #{secret := Cookie} -> true;
-        _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology) end, running(Options))
+        _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology, Options) end, running(Options))
     end.
 
 %% Returns whether the option `disconnect_after` is set.
@@ -183,11 +183,14 @@ is_guarded(Options) ->
         Table -> lists:member(<<"disconnect_after">>, lists:map(fun text/1, maps:keys(Table)))
     end.
 
-%% Returns the table of the failure detector, or `nil`. Its default secret is the cookie, which cluster-host
-%% cannot read.
+%% Returns the table of the failure detector, or `nil`. Without the option `secret`, its default secret is the cookie,
+%% which cluster-host cannot read.
 failure_detector(Options) ->
-    Default = #{secret => erlang:get_cookie()},
+    HasSecret = has_secret(Options),
+    Default = maps:from_list([{secret, erlang:get_cookie()} || not HasSecret]),
     case maps:get(failure_detector, Options, nil) of
+        nil when HasSecret -> Default;
+        false when HasSecret -> invalid([failure_detector], "the option secret turns it on; move the secret into the config of the topology", []);
         Off when Off =:= nil; Off =:= false -> nil;
         true -> Default;
         Given -> maps:merge(Default, maps:filter(fun(_, Value) -> Value =/= nil end, table([failure_detector], Given)))
@@ -245,7 +248,7 @@ misplaced(Path) ->
 functions_of(Topology) ->
     maps:merge(?FUNCTIONS, maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology)).
 
-topology(Name, #{config := Config} = Topology) ->
+topology(Name, #{config := Config} = Topology, Options) ->
     Functions = functions_of(Topology),
     maps:foreach(fun(Key, Function) -> check_function([topologies, Name], Key, Function) end, Functions),
     Connect =
@@ -256,7 +259,7 @@ topology(Name, #{config := Config} = Topology) ->
             #{connect := Connector} -> Connector
         end,
     Secret =
-        case is_keyed_by_cookie(Topology) of
+        case is_keyed_by_cookie(Topology, Options) of
             true -> #{secret => erlang:get_cookie()};
             false -> secret(maps:get(secret, Config, nil))
         end,
@@ -268,9 +271,11 @@ check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, functi
 
 %% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the
 %% cookie of this node.
-is_keyed_by_cookie(#{config := Config} = Topology) ->
-    text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
+is_keyed_by_cookie(#{config := Config} = Topology, Options) ->
+    not has_secret(Options) andalso text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
         lists:all(fun(Key) -> maps:get(Key, Config, nil) =:= nil end, [secret, cookie_file, cookie_env]).
+
+has_secret(Options) -> maps:get(secret, Options, nil) =/= nil.
 
 %% JSON has no type for bytes.
 secret(Secret) ->

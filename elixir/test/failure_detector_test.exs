@@ -73,6 +73,16 @@ defmodule FailureDetectorTest do
     assert call(a, :application, :get_env, [:kernel, :dist_auto_connect]) == :undefined
   end
 
+  test "the option secret replaces the cookie" do
+    a = start("a")
+    gossip = [strategy: "authenticated_gossip", config: [multicast_if: "127.0.0.1"]]
+    options = [secret: "a secret for this test", topologies: [shop: gossip]]
+    refute call(a, :cluster_host_config, :uses_cookie, [Map.new([failure_detector: true] ++ options)])
+    assert {:error, {_, message}} = call(a, :cluster_host, :start_link, [[failure_detector: false] ++ options])
+    assert message =~ "the option secret turns it on"
+    start_clustered("b", options)
+  end
+
   test "disconnect_after is refused where it cannot work" do
     a = start("a")
     define(a, "defmodule Cluster.Supervisor do end; defmodule Shop.OwnStrategy do end")

@@ -51,7 +51,7 @@ equal capabilities "$(fact "$pid" CapBnd)" 0000000000000000
 equal seccomp "$(fact "$pid" Seccomp)" 2
 equal no-new-privileges "$(fact "$pid" NoNewPrivs)" 1
 equal state-directory "$(stat -c %a /var/lib/cluster-host/)" 700
-equal socket "$(stat -c '%U %a' /run/cluster-host/cluster-host.sock)" "cluster-host 600"
+equal socket "$(stat -c '%U %a' /run/cluster-host/cluster-host.sock)" "cluster-host 660"
 writes() {
     nsenter --target "$pid" --mount -- setpriv --reuid "$(fact "$pid" Uid)" --regid "$(fact "$pid" Gid)" --clear-groups -- \
         touch "$1" 2>/dev/null
@@ -61,6 +61,25 @@ for directory in /etc/cluster-host /usr/lib/cluster-host/plugins /var/lib /run; 
 done
 writes /var/lib/cluster-host/probe || fail "the service cannot write to its state directory"
 rm /var/lib/cluster-host/probe
+
+step "one secret serves two services, whose sockets the applications can use"
+cp "$config" /tmp/empty.toml
+ip link add eth0 up type bridge
+ip address add 10.0.0.2/24 dev eth0
+ip route add default dev eth0
+cluster-host keygen /tmp/secret
+install -o cluster-host -m 400 /tmp/secret /etc/cluster-host/
+sed -n '/^# secret/,$ { /check/d; s/^# \?//p }' /tmp/empty.toml >"$config"
+sed 's/"web"/"api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
+systemctl restart cluster-host
+systemctl enable --now cluster-host@api
+application() { RUNTIME_DIRECTORY=/run/shop setpriv --reuid=nobody --regid=nogroup --groups=cluster-host -- "$@"; }
+has_service() { application cluster-host services | grep --quiet "$1"; }
+wait_until "both services are up" has_service 'api  *up'
+application cluster-host drain --instance api
+wait_until "the second service drains" has_service 'api  *down'
+if application cat /etc/cluster-host/secret &>/dev/null; then fail "an application can read the secret"; fi
+cp /tmp/empty.toml "$config"
 
 step "locked plugins run in the daemon and in their own processes"
 cat >>"$config" <<'EOF'
@@ -165,17 +184,18 @@ equal result "$(property Result)/$(property ActiveState)" success/inactive
 systemctl start cluster-host
 
 step "upgrade: the configuration stays, and the service restarts"
-pid=$(property MainPID)
+pid=$(property MainPID) second=$(systemctl show cluster-host@api --property MainPID --value)
 dpkg --install "$deb"
 cmp "$config" /tmp/good.toml || fail "the configuration was changed"
 equal state "$(property ActiveState)" active
 [[ $(property MainPID) != "$pid" ]] || fail "the old process still runs"
+[[ ! -e /proc/$second ]] || fail "the old process of the second service still runs"
 
 step "remove and purge: no file stays"
 dpkg --remove cluster-host
-if systemctl is-active --quiet cluster-host; then fail "the service still runs"; fi
+if systemctl is-active --quiet cluster-host cluster-host@api; then fail "a service still runs"; fi
 [[ -e $config ]] || fail "removing the package deleted the configuration"
-rm /etc/cluster-host/plugins.lock
+rm /etc/cluster-host/{plugins.lock,secret,api.toml}
 dpkg --purge cluster-host
 inventory >/tmp/after
 diff /tmp/before /tmp/after || fail "the files differ from before the installation"

@@ -41,7 +41,7 @@ pub struct Config {
     /// Default 0.0.0.0.
     pub if_addr: Ipv4Addr,
     /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on
-    /// machines with several networks or without a default route. With 127.0.0.1, other machines can still send unicast.
+    /// machines with several networks or without a default route. With 127.0.0.1 and no remote seed, other machines are ignored.
     /// Default: the interface of the routing table.
     pub multicast_if: Option<Ipv4Addr>,
     /// Multicast group that heartbeats are sent to and received from, or a list of groups. With
@@ -60,7 +60,8 @@ pub struct Config {
     /// Secret of the cluster: a string, { file = "/run/secrets/gossip" } or { env = "SECRET" }. Nodes with
     /// different secrets ignore each other. The secret is read again every 5 s. To replace it without losing
     /// a member, write a list: the first secret protects sent heartbeats, and all of them are accepted.
-    /// Default of `authenticated_gossip`: the Erlang cookie. Default of `gossip`: none, so that any machine
+    /// Default of `authenticated_gossip`: the `secret` of the daemon, or else the Erlang cookie.
+    /// Default of `gossip`: none, so that any machine
     /// on the network can add nodes.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
@@ -142,6 +143,11 @@ pub(crate) const DEFAULT_GROUPS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(233, 252, 1, 32), Ipv4Addr::new(230, 1, 1, 251)];
 
 impl Config {
+    /// Whether a machine without a route for multicast is misconfigured.
+    pub(crate) fn needs_multicast(&self) -> bool {
+        self.unicast.is_empty() || self.multicast_if.is_some()
+    }
+
     /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not
     /// protected.
     pub(crate) fn secrets(&self, kind: StrategyKind) -> Vec<Secret> {
@@ -153,6 +159,16 @@ impl Config {
             Some(variable) => Secret::env(variable),
             None => Secret::file(self.cookie_file.clone().unwrap_or_else(home)),
         }]
+    }
+
+    /// Whether the topology is meant for this machine only.
+    pub(crate) fn is_loopback_only(&self) -> bool {
+        let is_local = |seed: &Target| {
+            seed.host == "localhost" || seed.host.parse().is_ok_and(|it: Ipv4Addr| it.is_loopback())
+        };
+        !self.broadcast_only
+            && self.multicast_if.is_some_and(|it| it.is_loopback())
+            && self.unicast.iter().all(is_local)
     }
 
     /// Returns all errors that the types do not exclude.

@@ -98,6 +98,7 @@ pub struct Protocol {
     advertised_port: NonZeroU16,
     /// Whether the local node has seeds. Then it uses unicast for all daemons.
     has_seeds: bool,
+    is_loopback_only: bool,
     /// Whether the daemon has sent [`Content::Listening`] to all.
     has_sent_listening: bool,
     /// Time of the last heartbeat of libcluster. It may have the name of a daemon that has crashed.
@@ -131,6 +132,7 @@ impl Protocol {
             local: LocalNode::default(),
             record: None,
             protection: None,
+            is_loopback_only: config.is_loopback_only(),
             peers: Peers::new(config),
             neighbours: Neighbours::new(random.u64(..), now.instant),
             replays: ReplayGuard::new(config.max_clock_skew.get(), now.wall),
@@ -234,6 +236,9 @@ impl Protocol {
 
     /// Handles a received datagram.
     pub fn handle_datagram(&mut self, now: Now, from: SocketAddrV4, datagram: &[u8]) -> Received {
+        if self.is_loopback_only && !from.ip().is_loopback() {
+            return Received::NotAllowed;
+        }
         if is_probe(datagram) {
             return Received::Probe;
         }
@@ -360,7 +365,7 @@ impl Protocol {
                 update
             }
             Content::Leave => {
-                let address = self.peers.address(sender).and_then(|address| self.unicast(address));
+                let address = self.peers.unshared_address(sender).and_then(|address| self.unicast(address));
                 match self.peers.handle_leave(now, from, sender, *incarnation) {
                     PeerUpdate::Changed => {
                         address.into_iter().for_each(|address| self.destinations.retire(address, now));

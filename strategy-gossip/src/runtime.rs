@@ -5,6 +5,7 @@
 
 mod clock;
 pub(crate) mod diagnosis;
+mod relay;
 mod resolver;
 mod secrets;
 mod session;

@@ -57,7 +57,7 @@ impl Guard {
         let help = if self.access.needs_credentials() {
             "use the Unix socket, or set allow_writes in [api]"
         } else {
-            "use the Unix socket"
+            "use the Unix socket; with 'run --listen', add a second --listen unix:PATH"
         };
         Err(Problem::of(ProblemKind::ReadOnly, format!("{method} is not allowed on this port"))
             .with_help(help))

@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 
@@ -67,6 +67,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the hooks in the order of their names.
     fn hooks(&self) -> Vec<Hook>;
+
+    /// Returns the version and the files of the daemon.
+    fn daemon(&self) -> BoxFuture<'_, Daemon> {
+        Box::pin(async { Daemon::default() })
+    }
 
     /// Returns the health of the state directory.
     fn state(&self) -> StateHealth {

@@ -54,7 +54,7 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 11] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 12] {
     [
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
@@ -62,6 +62,7 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 11] {
         ("/v1/node", patch(update_node)),
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
+        ("/v1/daemon", get(daemon)),
         ("/v1/hooks", get(hooks)),
         ("/v1/plugins", get(plugins)),
         ("/v1/prometheus/targets", get(targets)),
@@ -193,6 +194,13 @@ async fn explain(
     let name = node_name(name)?;
     let explanation = state.backend.explain(name.clone()).await;
     respond_json(&explanation.ok_or_else(|| unknown_node(&name))?)
+}
+
+async fn daemon(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
+    respond_json(&state.backend.daemon().await)
 }
 
 async fn forget(

@@ -1,38 +1,51 @@
 //! The table of the members.
 
 use std::{
+    collections::BTreeMap,
     io::{self, Write},
     sync::Arc,
     time::SystemTime,
 };
 
-use cluster_core::{ConnectionState, Member, MemberTopology};
+use cluster_core::{ConnectionState, Member, MemberTopology, NodeName};
 
 use super::output::{Cell, Colour, Table, age, plain, removal};
 
-/// Prints the complete table.
+const TITLES: [&str; 7] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "INCARNATION", "ADDRESSES", "REASON"];
+
+/// Prints the complete table. If the `versions` of daemons are known, they have a column before the reason.
 pub(super) fn print(
     out: &mut dyn Write,
     members: &[Arc<Member>],
+    versions: &BTreeMap<NodeName, String>,
     now: SystemTime,
     colour: Colour,
 ) -> io::Result<()> {
-    let mut table = table();
+    let mut titles = Vec::from(TITLES);
+    let column = (!versions.is_empty()).then_some(TITLES.len() - 1);
+    if let Some(column) = column {
+        titles.insert(column, "VERSION");
+    }
+    let mut table = Table::new(titles);
     for member in members {
-        row(&mut table, member, now);
+        let mut cells = Vec::from(cells(member, now));
+        if let Some(column) = column {
+            cells.insert(column, plain(versions.get(&member.name).map_or("", String::as_str)).into());
+        }
+        table.row(cells);
     }
     table.print(out, colour)
 }
 
 /// Creates the table with its titles.
 pub(super) fn table() -> Table {
-    Table::new(["NAME", "STATE", "SINCE", "TOPOLOGIES", "INCARNATION", "ADDRESSES", "REASON"])
+    Table::new(TITLES)
 }
 
-/// Adds the row of a member.
-pub(super) fn row(table: &mut Table, member: &Member, now: SystemTime) {
+/// Returns the row of a member.
+pub(super) fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
     let this = if member.is_self { " (self)" } else { "" };
-    table.row([
+    [
         format!("{}{this}", member.name).into(),
         Cell::word(member.state.as_str()),
         age(member.since, now).into(),
@@ -40,7 +53,7 @@ pub(super) fn row(table: &mut Table, member: &Member, now: SystemTime) {
         member.incarnation.map(|number| number.to_string()).unwrap_or_default().into(),
         plain(&member.addresses.join(" ")).into(),
         plain(&reason(member, now)).into(),
-    ]);
+    ]
 }
 
 /// Returns `gossip erlang=up`: the topologies, with the state of the connection if there is one.

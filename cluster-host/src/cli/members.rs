@@ -67,8 +67,9 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     if needs_warning {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
+    let versions = if args.json { [].into() } else { client.daemon().await?.member_versions };
     show(out, &response, args.json, |out| {
-        member_table::print(out, &members.members, clock::now().wall, Colour::of_stdout())?;
+        member_table::print(out, &members.members, &versions, clock::now().wall, Colour::of_stdout())?;
         if members.isolated {
             writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
         }

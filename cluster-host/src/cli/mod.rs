@@ -12,6 +12,7 @@ mod filter;
 mod follow;
 mod forget;
 mod hooks;
+mod keygen;
 pub(crate) mod logging;
 mod member_table;
 mod members;
@@ -23,6 +24,7 @@ mod ready;
 mod reference;
 mod reload;
 mod run;
+mod services;
 mod stdio;
 pub mod strategies;
 mod topologies;
@@ -36,7 +38,7 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use cluster_client::{Address, Client, Error as ClientError, FilterError, Response};
+use cluster_client::{Address, Client, Error as ClientError, FilterError, Instance, Response};
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
@@ -64,11 +66,11 @@ Examples:
 
 const DEFAULT_ADDRESS: &str = "\
 Default address of the API, for 'run' and for the commands that connect to the daemon:
-  systemd service, container  $RUNTIME_DIRECTORY/cluster-host.sock
-  root                        /run/cluster-host/cluster-host.sock if that directory exists,
-                              otherwise /run/cluster-host.sock (macOS: /var/run/cluster-host.sock)
+  systemd service, container  /run/cluster-host/cluster-host.sock
+  root                        /run/cluster-host.sock (macOS: /var/run/cluster-host.sock)
   other users                 $XDG_RUNTIME_DIR/cluster-host.sock or /run/user/UID/cluster-host.sock,
-                              without such a directory /tmp/cluster-host-UID.sock";
+                              without such a directory /tmp/cluster-host-UID.sock
+With --instance NAME, the first cluster-host in the path becomes cluster-host@NAME.";
 
 const PLUGINS_EXAMPLES: &str = "\
 Examples:
@@ -87,7 +89,9 @@ struct Cli {
 enum CliCommand {
     Run(RunArgs),
     Check(check::CheckArgs),
+    Keygen(keygen::KeygenArgs),
     Members(members::MembersArgs),
+    Services(services::ServicesArgs),
     Events(events::EventsArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
@@ -124,9 +128,15 @@ pub(super) struct RunArgs {
     pub(super) stdio: bool,
     #[command(flatten)]
     directory: plugins::DirectoryArgs,
-    /// Address of the API. A port that other machines can reach needs TLS: see [api] [default: see below]
+    /// Address of the API; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
-    pub(super) listen: Option<ListenAddress>,
+    pub(super) listen: Vec<ListenAddress>,
+    /// Name of this daemon, if the machine has several. It selects the default socket
+    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
+    instance: Option<Instance>,
+    /// Group whose members may use the socket, also to drain the node
+    #[arg(long, value_name = "GROUP")]
+    socket_group: Option<String>,
     #[arg(help = "Additional address for /healthz, /ready and /metrics only, such as [::]:4445")]
     #[arg(long, value_name = "ADDR:PORT|unix:PATH")]
     pub(super) probe_listen: Option<ListenAddress>,
@@ -145,6 +155,9 @@ struct ApiArgs {
     /// Address of the daemon [default: see 'cluster-host run --help']
     #[arg(long = "api", value_name = "unix:PATH|URL", env = "CLUSTER_HOST_API", hide_env_values = true)]
     address: Option<Address>,
+    /// Name of the daemon, if the machine has several: api for the unit cluster-host@api
+    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE", conflicts_with = "address")]
+    instance: Option<Instance>,
     /// File with the API token, if the daemon listens on a port
     #[arg(long, value_name = "FILE", env = "CLUSTER_HOST_TOKEN_FILE", hide_env_values = true)]
     token_file: Option<PathBuf>,
@@ -162,13 +175,13 @@ struct ApiArgs {
 impl ApiArgs {
     /// Creates a client for the selected daemon.
     fn client(self) -> Result<Client, CommandError> {
-        let (address, files) = self.parts();
-        Ok(files.client(address)?)
+        let (address, instance, files) = self.parts();
+        Ok(files.client(address, instance.as_ref())?)
     }
 
-    fn parts(self) -> (Option<Address>, CredentialFiles) {
-        let Self { address, token_file, ca, cert, key } = self;
-        (address, CredentialFiles { token: token_file, ca, certificate: cert.zip(key) })
+    fn parts(self) -> (Option<Address>, Option<Instance>, CredentialFiles) {
+        let Self { address, instance, token_file, ca, cert, key } = self;
+        (address, instance, CredentialFiles { token: token_file, ca, certificate: cert.zip(key) })
     }
 }
 
@@ -230,6 +243,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
     match command {
         CliCommand::Run(args) => run::run(&args),
         CliCommand::Check(args) => print(|out| check::check(&args, out)),
+        CliCommand::Keygen(args) => print(|out| keygen::keygen(&args, out)),
         CliCommand::Plugins(args) => print(|out| plugins::plugins(&args, out)),
         CliCommand::Strategies(args) => print(|out| strategies::strategies(&args, out)),
         CliCommand::Discover(args) => print(|out| discover::discover(&args, out)),
@@ -237,6 +251,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Completions(args) => print(|out| completions::run(&args, Cli::command(), out)),
         CliCommand::ConfigReference(args) => print(|out| reference::reference(&args, out)),
         CliCommand::Members(args) => request(async |out| members::run(args, out).await).into(),
+        CliCommand::Services(args) => request(async |out| services::run(args, out).await).into(),
         CliCommand::Events(args) => request(async |out| events::run(args, out).await).into(),
         CliCommand::Explain(args) => request(async |out| explain::run(args, out).await).into(),
         CliCommand::Topologies(args) => request(async |out| topologies::run(args, out).await).into(),

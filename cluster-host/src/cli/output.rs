@@ -94,18 +94,23 @@ impl<T: AsRef<str>> From<T> for Cell {
 
 impl Table {
     /// Creates a table with these titles, or without a line of titles.
-    pub(super) fn new<const N: usize>(titles: [&str; N]) -> Self {
+    pub(super) fn new<'a>(titles: impl AsRef<[&'a str]>) -> Self {
         let mut table = Self(comfy_table::Table::new());
         table.0.load_style(NOTHING).set_truncation_indicator("…").force_no_tty().style_text_only();
-        if N > 0 {
-            table.row(titles.map(|title| Cell(comfy_table::Cell::new(title).add_attribute(Attribute::Bold))));
+        if !titles.as_ref().is_empty() {
+            table.row(
+                titles
+                    .as_ref()
+                    .iter()
+                    .map(|title| Cell(comfy_table::Cell::new(title).add_attribute(Attribute::Bold))),
+            );
         }
         table
     }
 
     /// Adds a row.
-    pub(super) fn row<const N: usize>(&mut self, cells: [Cell; N]) {
-        let mut row = Row::from(cells.map(|cell| cell.0));
+    pub(super) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
+        let mut row = Row::from(cells.into_iter().map(|cell| cell.0));
         row.max_height(1);
         self.0.add_row(row);
     }

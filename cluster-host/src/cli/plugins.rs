@@ -169,7 +169,7 @@ fn without_path(rejected: &RejectedPlugin) -> String {
 
 /// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
 /// `plugins` in the current directory.
-fn default_directory() -> PathBuf {
+pub(super) fn default_directory() -> PathBuf {
     let installed =
         || Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host/plugins"));
     installed().filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
@@ -181,7 +181,24 @@ pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
         registry = registry.with_builtin(plugin)?;
     }
+    if let Some(list) = shipped_list() {
+        registry = registry.with_shipped_list(&list);
+    }
     Ok(registry.with_plugin_process(&platform::this_program()?))
+}
+
+/// Returns the file with the hashes of the shipped plugins. No option moves it, so it has the trust of the program. In a
+/// checkout, it is next to the program.
+fn shipped_list() -> Option<PathBuf> {
+    const FILE: &str = "shipped.sha256";
+    let program = std::env::current_exe().ok()?;
+    let installed = program.parent()?.parent()?.join("lib/cluster-host").join(FILE);
+    Some(
+        [installed.clone(), program.with_file_name(FILE)]
+            .into_iter()
+            .find(|it| it.exists())
+            .unwrap_or(installed),
+    )
 }
 
 impl DirectoryArgs {

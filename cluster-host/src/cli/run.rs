@@ -1,7 +1,15 @@
 //! `run`: the daemon in the foreground.
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
 
+use anyhow::Context as _;
+use cluster_client::default_socket;
 use cluster_core::NodeName;
 use cluster_plugin::PluginRegistry;
 use tokio::{
@@ -18,11 +26,15 @@ use super::{
     stdio::{self, ParentExit, StartMessage},
 };
 use crate::{
-    config,
+    config::{self, ApiConfig, Diagnostic, DiagnosticOrigin, LoadedConfig},
     host::{Host, HostBuilder, systemd::SystemdNotifier},
-    net::Listener,
+    net::{ListenAddress, ListenError, Listener},
     platform,
 };
+
+/// Time between two searches for the address of the machine.
+const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
+const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until it receives a signal to stop.
 pub(super) fn run(args: &RunArgs) -> ExitCode {
@@ -85,7 +97,7 @@ fn prepare(
         (Some(StartMessage { config, optional, incarnation, members, update, .. }), _) => {
             (stdio::start::load(config, optional, &mut registry), Some((incarnation, members, update)))
         }
-        (None, Some(file)) => (config::check(file, &|name| std::env::var(name).ok(), &mut registry), None),
+        (None, Some(file)) => (load_with_address(file, &mut registry), None),
         (None, None) => anyhow::bail!("--config is required"),
     };
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
@@ -93,13 +105,19 @@ fn prepare(
         warn!(details = %warning, "configuration warning");
     }
     let config = loaded.config;
-    let listen = args.listen.clone().or_else(|| config.api.listen.clone());
-    // Several processes with `--stdio` can run on a machine, so only an explicit address is used.
-    let listen = listen.or_else(|| (!args.stdio).then(Default::default));
-    let api = listen.map(|address| Listener::bind_with_access(&address, &config.api.access())).transpose()?;
+    if let (Some(instance), Some(service)) =
+        (&args.instance, config.node.as_ref().and_then(|it| it.service.as_ref()))
+        && !instance.to_string().starts_with(service)
+    {
+        let help = "if this file is a copy, set its `service` and `port` in [node]";
+        warn!(%instance, service, help, "instance announces a service with another name");
+    }
+    let api = bind_api(args, &config.api)?;
     let probes = args.probe_listen.as_ref().or(config.api.probe_listen.as_ref());
     let probes = probes.map(Listener::bind_probes).transpose()?;
-    let addresses = [&api, &probes].map(|listener| Some(listener.as_ref()?.address().to_string()));
+    let addresses = [&api, probes.as_slice()].map(|listeners| {
+        listeners.iter().map(|it| it.address().to_string()).reduce(|all, next| format!("{all} {next}"))
+    });
     let watch = config.reload.watch;
     let has_own_connections = config.topologies.values().any(|topology| topology.connect.name() == "stdio");
     // With `--stdio`, the parent process keeps the members.
@@ -111,9 +129,7 @@ fn prepare(
     if let Some(state) = state {
         builder = builder.default_state_directory(&state);
     }
-    if let Some(api) = api {
-        builder = builder.listen(api);
-    }
+    builder = api.into_iter().fold(builder, HostBuilder::listen);
     if let Some(probes) = probes {
         builder = builder.probes(probes);
     }
@@ -125,6 +141,49 @@ fn prepare(
         None => builder.sidecar(),
     };
     Ok(Prepared { builder, addresses, watch, has_own_connections })
+}
+
+/// Reads the configuration. At boot, the address of the machine can arrive later, so this waits for it.
+#[expect(clippy::disallowed_methods, reason = "no runtime has started yet")]
+fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    let mut has_logged = false;
+    loop {
+        let loaded = config::check(file, &|name| std::env::var(name).ok(), registry);
+        match loaded.as_ref().map_err(Vec::as_slice) {
+            Err([error]) if error.origin == DiagnosticOrigin::Network => {
+                if !std::mem::replace(&mut has_logged, true) {
+                    warn!(details = %error, "waiting for an address");
+                }
+                std::thread::sleep(ADDRESS_INTERVAL);
+            }
+            _ => return loaded,
+        }
+    }
+}
+
+/// Opens the sockets of the API. Hooks use the first one.
+fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>> {
+    let addresses = if args.listen.is_empty() { config.listen.as_slice() } else { &args.listen };
+    let bound = addresses.iter().map(|address| Listener::bind_with_access(address, &config.access()));
+    let mut listeners = bound.collect::<Result<Vec<_>, _>>()?;
+    // Several processes with `--stdio` can run on a machine, so they use only an explicit address.
+    if args.listen.is_empty() && !args.stdio && !matches!(config.listen, Some(ListenAddress::Unix(_))) {
+        match Listener::bind(&ListenAddress::Unix(default_socket(args.instance.as_ref()))) {
+            Ok(socket) => listeners.insert(0, socket),
+            Err(error @ ListenError::InUse(_)) if listeners.is_empty() => {
+                anyhow::bail!("{error}; {INSTANCE_HELP}")
+            }
+            Err(error) if listeners.is_empty() => return Err(error.into()),
+            Err(error) => warn!(err = %error, help = INSTANCE_HELP, "the API has only its port"),
+        }
+    }
+    if let Some(group) = &args.socket_group {
+        let allowed = listeners.iter().try_for_each(|listener| listener.allow_group(group));
+        allowed.with_context(|| {
+            format!("cannot apply --socket-group {group}, which must be a group of this user")
+        })?;
+    }
+    Ok(listeners)
 }
 
 async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {

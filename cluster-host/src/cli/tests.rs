@@ -47,7 +47,7 @@ fn members_are_a_table() {
         n1@10.0.0.7  down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
         n2@h         down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  mesh: connection refused
         n3@h         leaving  60s    -                 -            -                             bye�]0;pwned��n4@h up
-    "#]].assert_eq(&printed(|out| member_table::print(out, &members, now(), Colour::Never)));
+    "#]].assert_eq(&printed(|out| member_table::print(out, &members, &[].into(), now(), Colour::Never)));
 }
 
 fn message(event: &Event) -> Message {
@@ -307,7 +307,9 @@ fn help_of_each_command_has_an_example() {
         Commands:
           run          Run the daemon in the foreground
           check        Check a configuration file and print all errors
+          keygen       Create a random secret for a cluster
           members      List the members of the cluster
+          services     List the services, with the number of their instances that are up
           events       Show which members joined, left or changed, one event per line
           explain      Explain why a node is, or is not, in the cluster
           doctor       Find out why nodes are not connected, and print suggested fixes

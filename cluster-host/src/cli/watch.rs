@@ -104,7 +104,13 @@ async fn print_lines(
             StreamItem::Event(event) => {
                 match event.parse()? {
                     Update::Resync(resync) if is_first => {
-                        member_table::print(out, &resync.members, clock::now().wall, Colour::Never)?;
+                        member_table::print(
+                            out,
+                            &resync.members,
+                            &[].into(),
+                            clock::now().wall,
+                            Colour::Never,
+                        )?;
                     }
                     update => events::print(out, &event, &update, Colour::Never)?,
                 }
@@ -225,7 +231,7 @@ impl ClusterView {
         let shown = if all <= room { all } else { room.saturating_sub(1) };
         let mut table: Table = member_table::table();
         for member in others.into_iter().chain(up).take(shown) {
-            member_table::row(&mut table, member, now);
+            table.row(member_table::cells(member, now));
         }
         // The name, the state and its age stay readable on a narrow terminal.
         table.fit(size.columns, 3);

@@ -24,7 +24,8 @@ const HEADERS_RESERVED: [HeaderName; 3] =
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct CheckConfig {
-    /// URL for a GET request, such as `http://127.0.0.1:8080/health`. A status from 200 to 399 passes. Redirects to the same
+    /// Path for a GET request to the announced address, such as `/health`, or a complete URL.
+    /// A status from 200 to 399 passes. Redirects to the same
     /// scheme, host and port are followed. Other redirects pass, with a warning.
     pub http: Option<String>,
     /// For `http`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the certificate
@@ -95,7 +96,7 @@ impl CheckConfig {
             require(
                 false,
                 "http",
-                "is not a URL such as http://127.0.0.1:8080/health; write a password in `headers`",
+                "is not a path such as /health, or a URL such as http://127.0.0.1:8080/health; write a password in `headers`",
             );
         } else {
             require(

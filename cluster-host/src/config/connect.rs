@@ -193,6 +193,10 @@ impl PluginConfig {
         self.0.get(key)
     }
 
+    pub(super) fn insert(&mut self, key: &str, value: Value) {
+        self.0.insert(key.to_owned(), value);
+    }
+
     /// Returns all options, including secrets.
     #[must_use]
     pub fn to_value(&self) -> Value {

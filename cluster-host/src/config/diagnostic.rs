@@ -64,6 +64,8 @@ pub enum DiagnosticOrigin {
     Config,
     /// A plugin is missing or rejected.
     Plugin,
+    /// The machine has no address yet. `cluster-host run` waits for one.
+    Network,
 }
 
 /// All errors of a configuration, one per line.
@@ -223,6 +225,11 @@ impl LoadedConfig {
     #[must_use]
     pub fn line_of(&self, path: &str) -> Option<usize> {
         self.spans.position_of(path).map(|(line, _)| line)
+    }
+
+    /// Whether the file contains a key.
+    pub(super) fn is_written(&self, path: &str) -> bool {
+        self.spans.0.contains_key(path)
     }
 
     /// Creates an error about a key.

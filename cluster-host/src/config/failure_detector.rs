@@ -24,7 +24,7 @@ const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
 const TIMEOUT_MIN: Duration = Duration::from_millis(200);
 const TIMEOUT_MAX: Duration = Duration::from_mins(10);
 /// Each unreadable datagram is tried with each secret.
-const SECRETS_MAX: usize = 8;
+pub(super) const SECRETS_MAX: usize = 8;
 
 /// `[failure_detector]`: the daemons watch each other, and report a dead machine within about a second.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -33,7 +33,7 @@ const SECRETS_MAX: usize = 8;
 pub struct FailureDetectorConfig {
     /// Secret of the cluster: a string, { file = "/run/secrets/cluster" } or { env = "SECRET" }. It is read
     /// again every 5 s. To replace it, write a list: the first secret protects sent datagrams, and all of
-    /// them are accepted. Default: the Erlang cookie in `$HOME/.erlang.cookie`.
+    /// them are accepted. Default: the `secret` outside of the tables, or else the Erlang cookie in `$HOME/.erlang.cookie`.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
@@ -79,7 +79,10 @@ impl FailureDetectorConfig {
                 cookie.as_slice(),
                 "set `secret` in [failure_detector]; without it, the Erlang cookie is used",
             ),
-            sources => (sources, "write the file, or set the variable"),
+            sources => (
+                sources,
+                "set the variable, or create the file with 'cluster-host keygen FILE' and give it to the user of the daemon",
+            ),
         };
         let secrets: Result<_, _> = sources.iter().map(Secret::reveal).collect();
         secrets.map_err(|error| Reason::from_error(&error).with_help(help))

@@ -1,8 +1,10 @@
 //! Warnings about settings that are allowed, but probably not intended.
 
 use super::{
-    Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, ReadyConfig, TopologyConfig, topology,
+    Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, ReadyConfig, TopologyConfig,
+    node::SERVICE_ATTRIBUTE, secrets::warn_about_secrets, topology,
 };
+use crate::net::{host_and_port, is_loopback_host};
 
 /// Returns the warnings about a configuration. The daemon uses it anyway.
 ///
@@ -33,6 +35,8 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         warn("plugins", message, reason.help().unwrap_or_default());
     }
     warn_about_local_node(loaded, &mut warn);
+    warn_about_service(loaded, &mut warn);
+    warn_about_secrets(loaded, &mut warn);
     warn_about_dns(&loaded.config, &mut warn);
     warn_about_hooks(&loaded.config, &mut warn);
     for (index, (name, topology)) in topologies.iter().enumerate() {
@@ -58,7 +62,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             let message = format!(
                 "this topology and {other} have the same members, because they have the same port and secret"
             );
-            let help = "give each cluster its own `port`; for several services, use one topology and the attribute `service`";
+            let help = "give each cluster its own `port`; for several services, use one topology, and set `service` in [node]";
             warn(&format!("{path}.config"), message, help);
         }
         let mut earlier = topologies.iter().take(index);
@@ -122,6 +126,49 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
             "add [failure_detector] on all nodes, and do not turn it off in the topology",
         );
     }
+}
+
+/// Finds settings with which the requests for a service go to the wrong place.
+fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
+    let Some(node) = &loaded.config.node else { return };
+    let is_unnamed = node.addresses.iter().any(|it| host_and_port(it).1.is_some())
+        && !node.attributes.contains_key(SERVICE_ATTRIBUTE);
+    for (name, topology) in &loaded.config.topologies {
+        let (path, is_gossip) =
+            (topology::path(name), matches!(topology.strategy.as_str(), "gossip" | "authenticated_gossip"));
+        if is_unnamed && is_gossip && topology.connect == ConnectConfig::None {
+            let message = format!(
+                "gossip does not send the name {name}, so each daemon serves this node under the name of its own topology"
+            );
+            warn(&path, message, "set `service` in [node]");
+        }
+        let has_default =
+            topology.connect == ConnectConfig::default() && !loaded.is_written(&format!("{path}.connect"));
+        if has_default && (is_unnamed || node.check.is_some()) {
+            let message = "without `connect`, the nodes are connected as Erlang nodes".to_owned();
+            warn(
+                &path,
+                message,
+                "set `service` in [node], or write connect = \"none\" or connect = \"erlang\"",
+            );
+        }
+        if let Some(address) = node.loopback_address()
+            && is_gossip
+            && reaches_other_machines(topology)
+        {
+            let message =
+                format!("topology {name} announces {address} to other machines, which cannot reach it");
+            warn("node.addresses", message, "announce an address of the network, as `port` does by default");
+        }
+    }
+}
+
+/// Returns whether the heartbeats of gossip leave this machine.
+fn reaches_other_machines(topology: &TopologyConfig) -> bool {
+    let is_local =
+        |value: &serde_json::Value| value.as_str().is_some_and(|it| is_loopback_host(host_and_port(it).0));
+    let mut seeds = topology.config.get("unicast").and_then(|it| it.as_array()).into_iter().flatten();
+    !topology.config.get("multicast_if").is_some_and(is_local) || !seeds.all(is_local)
 }
 
 /// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS,

@@ -10,10 +10,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::{
-    Config, ConfigErrors, Diagnostic, HookConfig, LoadedConfig, TopologyConfig,
+    Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
     diagnostic::{SpanMap, contains},
     document::Document,
-    hooks, validate,
+    failure_detector::SECRETS_MAX,
+    hooks, short_form, validate,
 };
 
 /// Limit of the size of a configuration file.
@@ -29,6 +30,8 @@ struct PartialConfig {
 #[derive(Debug, Default)]
 struct ConfigParser {
     errors: Vec<ConfigError>,
+    /// Whether the error at `node.interface` may end by itself.
+    lacks_address: bool,
 }
 
 impl Config {
@@ -139,6 +142,7 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
         let error = loaded.error("plugins", reason.message());
         return vec![error.with_help(reason.help().map(str::to_owned)).about_plugin()];
     }
+    loaded.config.protect_secret(registry, Some(loaded.file()));
     match registry.apply_config(&loaded.config.plugins) {
         Ok(()) => {
             loaded.rejected_files = validate::rejected_files(&loaded.config, registry);
@@ -162,16 +166,23 @@ impl PartialConfig {
     }
 
     fn from_document(path: &Path, document: Document) -> Self {
-        let Document { value, spans, errors } = document;
-        let mut parser = ConfigParser { errors };
+        let Document { mut value, spans, errors } = document;
+        let directory = path.parent().unwrap_or_else(|| Path::new(""));
+        if let Some(secret) = value.get_mut("secret") {
+            resolve_files(secret, directory);
+        }
+        let mut parser = ConfigParser { errors, lacks_address: false };
         let mut config = parser.config(value);
-        config.resolve_paths(path.parent().unwrap_or_else(|| Path::new("")));
+        config.resolve_paths(directory);
         let loaded = LoadedConfig::new(config, path, spans);
-        let errors = parser
-            .errors
-            .into_iter()
-            .map(|error| loaded.error(&error.path, error.message).with_help(error.help))
-            .collect();
+        let locate = |error: ConfigError| {
+            let mut located = loaded.error(&error.path, error.message).with_help(error.help);
+            if parser.lacks_address && error.path == "node.interface" {
+                located.origin = DiagnosticOrigin::Network;
+            }
+            located
+        };
+        let errors = parser.errors.into_iter().map(locate).collect();
         Self { loaded, errors }
     }
 
@@ -188,11 +199,16 @@ impl ConfigParser {
         if value.get("on_event").is_some_and(Value::is_object) {
             self.report("on_event", [ConfigError::new("", "expected a list; write [[on_event]]")]);
         }
+        self.expand_node(&mut value);
+        let secret = value.get("secret").cloned();
         let topologies = take(&mut value, "topologies", Value::is_object);
         let hooks = take(&mut value, "on_event", Value::is_array);
         let (config, errors) = cluster_sdk::config::parse_valid_parts::<Config>(value);
         self.report("", errors);
         let mut config = config.unwrap_or_default();
+        if secret.is_some() {
+            self.enable_detector(&mut config);
+        }
         if self.is_valid("api") {
             self.report("api", config.api.errors());
         }
@@ -213,13 +229,46 @@ impl ConfigParser {
             self.report("ready", config.ready.errors(&topologies));
             let topologies = self.topologies(topologies);
             if self.is_valid("cluster")
+                && self.is_valid("secret")
                 && self.is_valid("node")
                 && !self.errors.iter().any(may_concern_plugins)
             {
                 config.topologies = topologies;
             }
         }
+        if let Some(secret) = secret {
+            config.topologies.values_mut().for_each(|topology| topology.inherit_secret(&secret));
+        }
         config
+    }
+
+    /// Adds the keys that follow from `service` and `port`.
+    fn expand_node(&mut self, value: &mut Value) {
+        let Some(Value::Object(node)) = value.get_mut("node") else { return };
+        let expansion = short_form::expand(node);
+        self.lacks_address = expansion.lacks_address;
+        self.report("node", expansion.errors);
+        if node.contains_key("service")
+            && let Some(Value::Object(topologies)) = value.get_mut("topologies")
+        {
+            for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
+                topology.entry("connect").or_insert_with(|| "none".into());
+            }
+        }
+    }
+
+    /// Makes `secret` the default of the failure detector.
+    fn enable_detector(&mut self, config: &mut Config) {
+        if self.is_valid("secret") && !(1..=SECRETS_MAX).contains(&config.secret.len()) {
+            self.report("secret", [ConfigError::new("", format!("must have 1 to {SECRETS_MAX} entries"))]);
+        }
+        if !self.is_valid("secret") {
+            return;
+        }
+        let detector = config.failure_detector.get_or_insert_default();
+        if detector.secret.is_empty() {
+            detector.secret.clone_from(&config.secret);
+        }
     }
 
     fn topologies(&mut self, tables: Map<String, Value>) -> BTreeMap<TopologyName, TopologyConfig> {
@@ -267,6 +316,17 @@ impl ConfigParser {
 
     fn is_valid(&self, path: &str) -> bool {
         !self.errors.iter().any(|error| contains(path, &error.path))
+    }
+}
+
+/// Lets the relative files of a secret, or of a list of secrets, start at a directory.
+fn resolve_files(secret: &mut Value, directory: &Path) {
+    if let Value::Array(secrets) = secret {
+        secrets.iter_mut().for_each(|secret| resolve_files(secret, directory));
+    } else if let Some(Value::String(file)) = secret.get_mut("file")
+        && !file.is_empty()
+    {
+        *file = directory.join(&file).to_string_lossy().into_owned();
     }
 }
 

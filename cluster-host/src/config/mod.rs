@@ -24,7 +24,8 @@
 //! ```
 //!
 //! A file is read in these steps: `document` parses the TOML, records the line of each key, and replaces
-//! `${VAR}`; `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins;
+//! `${VAR}`; `short_form` derives the keys of the node;
+//! `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins;
 //! [`warnings`] finds settings that are allowed, but probably not intended.
 
 mod check;
@@ -41,7 +42,9 @@ mod load;
 mod node;
 mod options;
 mod ready;
+mod secrets;
 mod settings;
+mod short_form;
 mod state;
 mod topology;
 mod validate;
@@ -72,7 +75,8 @@ pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
     load::{check_json, pin_and_validate, read},
-    node::{ATTRIBUTES_MAX, attribute_error, description_bytes},
+    node::{ATTRIBUTES_MAX, SERVICE_ATTRIBUTE, attribute_error, description_bytes},
+    settings::SYSTEM_DIRECTORY,
     validate::load_reason,
 };
 

@@ -1,6 +1,6 @@
 //! `[node]`: the local node.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::{collections::BTreeMap, fmt::Display, net::IpAddr, num::NonZeroU16};
 
 use cluster_core::NodeName;
 use cluster_sdk::LocalNode;
@@ -8,8 +8,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::CheckConfig;
-use crate::net::ListenAddress;
+use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 
+/// Attribute with the name of the service of a member.
+pub(crate) const SERVICE_ATTRIBUTE: &str = "service";
+/// Limit of a label in DNS (RFC 1035).
+const SERVICE_BYTES_MAX: usize = 63;
 /// Limit of the name of a cluster, which is part of each heartbeat.
 const CLUSTER_BYTES_MAX: usize = 255;
 /// Limit of the attributes.
@@ -24,24 +28,71 @@ const ADDRESSES_MAX: usize = 16;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeConfig {
+    /// Service of which the node is an instance, such as "web". It becomes the attribute `service`, and the name in DNS.
+    /// With it, `connect` of each topology is "none" by default.
+    #[serde(default, deserialize_with = "service")]
+    #[schemars(with = "Option<String>")]
+    pub service: Option<String>,
+    /// Port of the application. The node announces it with the address of this machine.
+    #[serde(default)]
+    pub port: Option<NonZeroU16>,
+    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: the only
+    /// IPv4 address, apart from loopback and the bridges of containers.
+    #[serde(default)]
+    pub interface: Option<String>,
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
     #[schemars(
-        with = "String",
-        description = "Name of the node: name@host. A name without `@` gets the host name of this machine."
+        with = "Option<String>",
+        description = "Name of the node: name@host. A name without `@` gets the host name of this machine. Default: \
+                       SERVICE@ADDRESS. Without `service`, it is required."
     )]
     pub name: NodeName,
     /// Attributes that the other nodes receive.
     #[serde(default, deserialize_with = "attributes")]
     #[schemars(with = "BTreeMap<String, String>")]
     pub attributes: BTreeMap<String, String>,
-    /// Addresses of the node (`ip:port`, `host:port` or a host), the preferred one first.
+    /// Addresses of the node (`ip:port`, `host:port` or a host), the preferred one first. Set it behind NAT. Default:
+    /// the address of this machine, if `port` is set.
     #[serde(default, deserialize_with = "addresses")]
     #[schemars(with = "Vec<String>")]
     pub addresses: Vec<String>,
     /// Check of the application. The node is `up` only while it passes.
     #[serde(default)]
     pub check: Option<CheckConfig>,
+}
+
+impl NodeConfig {
+    /// Returns an announced address that only this machine can reach.
+    pub(crate) fn loopback_address(&self) -> Option<&String> {
+        self.addresses.iter().find(|address| is_loopback_host(host_and_port(address).0))
+    }
+}
+
+pub(super) fn is_service_name(name: &str) -> bool {
+    (1..=SERVICE_BYTES_MAX).contains(&name.len())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+}
+
+/// Returns why no client can connect to an address.
+pub(super) fn address_error(address: &str) -> Option<&'static str> {
+    let (host, port) = host_and_port(address);
+    let is_name = host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it))
+        && host.contains(char::is_alphabetic);
+    match host.parse::<IpAddr>() {
+        _ if address.contains('/') => Some("is a URL or a subnet; write ip:port, host:port or a host"),
+        ip if ip
+            .as_ref()
+            .map_or_else(|_| port.is_some() && ["", "*"].contains(&host), IpAddr::is_unspecified) =>
+        {
+            Some(
+                "is an address to listen at, not to connect to; replace `addresses` with `port`, which adds the address of this machine",
+            )
+        }
+        Ok(ip) if port != Some(0) && !ip.is_multicast() => None,
+        Err(_) if port != Some(0) && is_name => None,
+        _ => Some("is not a valid address; write ip:port, host:port or a host"),
+    }
 }
 
 /// Returns why an attribute is not valid.
@@ -79,6 +130,16 @@ pub(super) fn cluster<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Stri
 pub(super) fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ListenAddress>, D::Error> {
     let text = String::deserialize(deserializer)?;
     ListenAddress::parse(&text).map(Some).map_err(D::Error::custom)
+}
+
+fn service<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    if is_service_name(&name) {
+        return Ok(Some(name));
+    }
+    Err(D::Error::custom(format_args!(
+        "{name:?} is not a name for DNS; write 1 to {SERVICE_BYTES_MAX} letters, digits, `-` or `_`"
+    )))
 }
 
 fn node_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeName, D::Error> {
@@ -133,8 +194,9 @@ impl<'de> Deserialize<'de> for AttributeValue {
 impl<'de> Deserialize<'de> for NodeAddress {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let address = String::deserialize(deserializer)?;
-        let is_fit = !address.is_empty() && !address.contains(|c: char| c.is_whitespace() || c.is_control());
-        let reason = format_args!("{address:?} is not a valid address; write ip:port, host:port or a host");
-        if is_fit { Ok(Self(address)) } else { Err(D::Error::custom(reason)) }
+        match address_error(&address) {
+            None => Ok(Self(address)),
+            Some(error) => Err(D::Error::custom(format_args!("{address:?} {error}"))),
+        }
     }
 }

@@ -8,7 +8,11 @@ use std::{
 
 use cluster_core::TopologyName;
 use cluster_detector::DESCRIPTION_BYTES_MAX;
-use cluster_sdk::{LocalNode, config::ConfigError};
+use cluster_plugin::PluginRegistry;
+use cluster_sdk::{
+    LocalNode, Secret,
+    config::{ConfigError, OneOrMany, one_or_many},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -17,6 +21,9 @@ use super::{
     TopologyConfig, failure_detector::ADVERTISE_ATTRIBUTE, node, topology,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
+
+/// Directory with the configurations and the secret of the systemd services.
+pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 
 /// A valid configuration. [`validate`](super::validate) checks the options of its strategies and connectors.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
@@ -27,6 +34,12 @@ pub struct Config {
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
     #[schemars(with = "String")]
     pub cluster: String,
+    /// Secret of the cluster, from `cluster-host keygen`: { file = "/etc/cluster-host/secret" } or { env = "SECRET" }. It turns
+    /// the failure detector on, and is the default for it and for `authenticated_gossip`. To replace it, write a list: the
+    /// first secret protects sent datagrams, and all of them are accepted.
+    #[serde(default, deserialize_with = "one_or_many")]
+    #[schemars(with = "OneOrMany<Secret>")]
+    pub secret: Vec<Secret>,
     /// The local node: the node next to the daemon. Without a node, the daemon only watches the members.
     #[serde(default)]
     pub node: Option<NodeConfig>,
@@ -34,7 +47,7 @@ pub struct Config {
     #[serde(default, deserialize_with = "topology::by_name")]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]
     pub topologies: BTreeMap<TopologyName, TopologyConfig>,
-    /// The failure detector between the daemons. The table enables it.
+    /// The failure detector between the daemons. The table or `secret` enables it.
     #[serde(default)]
     pub failure_detector: Option<FailureDetectorConfig>,
     /// The HTTP API.
@@ -75,7 +88,8 @@ pub struct ReloadConfig {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ApiConfig {
-    /// Address of the API: `unix:PATH` or `ADDR:PORT`. If other machines can reach the port, `tls` and either
+    /// Address of the API: `unix:PATH` or `ADDR:PORT`. A port is served in addition to the default socket.
+    /// If other machines can reach the port, `tls` and either
     /// `token_file` or `client_ca` are required. The option `--listen` has priority.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
@@ -116,6 +130,16 @@ impl Config {
             self.advertised().map(|address| (ADVERTISE_ATTRIBUTE.to_owned(), address.to_string()));
         local.attributes.extend(advertised);
         local
+    }
+
+    /// Keeps the `secret` from the plugins of a registry. The `file` of the configuration may contain it too.
+    pub(crate) fn protect_secret(&self, registry: &mut PluginRegistry, file: Option<&Path>) {
+        if !self.secret.is_empty() {
+            // The directory also has the next secret, and those of other clusters.
+            let paths =
+                self.secret.iter().filter_map(|it| it.path().or(file)).chain([SYSTEM_DIRECTORY.as_ref()]);
+            registry.protect_secret(paths.map(Path::to_owned).collect());
+        }
     }
 
     /// Returns `advertise` of `[failure_detector]`.

@@ -66,10 +66,10 @@ fn reads_all_options_and_their_defaults() {
     let shown = format!("{} {:?}\n{:?}\n", config.cluster, config.api, config.node);
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
-        Some(NodeConfig { name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None })
-        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000 }
-        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000 }
-        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s }) }), failure_detector: true, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000 }
+        Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None })
+        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
+        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
+        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s }) }), failure_detector: true, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -118,9 +118,9 @@ fn reports_all_errors_together() {
         [plugin]
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
             host.toml:4: node.name: node name "app@" is not of the form name@host
-            host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `name`
+            host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `service`
             host.toml:6: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
             host.toml:6: node.addresses[2]: "" is not a valid address; write ip:port, host:port or a host
             host.toml:8: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
@@ -145,7 +145,7 @@ fn reports_all_errors_together() {
             host.toml:22: topologies.three.connect: a topology has one connector, not `exec` and `tcp`
             host.toml:23: topologies.three.prune: expected "never" or a table such as { after = "10s" }, found string "always"
             host.toml:24: topologies."not good": topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
-            host.toml:27: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            host.toml:27: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
         "#]],
     );
 }
@@ -374,7 +374,7 @@ fn warns_about_settings_that_are_probably_not_intended() {
         gossip("{}", "'none'"),
         gossip("{}", "{ erlang = { tls = { certfile = 'c' } } }").replace("{}", "{ allow = ['10.0.0.0/8'] }"),
         gossip("{}", "'erlang'").replace("'gossip'", "'authenticated_gossip'"),
-        gossip("{ secret = 'x' }", "{ tcp = { port = 1 } }"),
+        gossip("{ secret = 'the secret of the tests' }", "{ tcp = { port = 1 } }"),
         gossip("{ allow = ['10.0.0.0/8'] }", "{ tcp = { port = 1 } }"),
     ] {
         check_warnings(&quiet, &expect![""]);

@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
 
-use cluster_core::TopologyName;
-use cluster_sdk::config::key_path;
+use cluster_core::{Reason, TopologyName};
+use cluster_plugin::PluginRegistry;
+use cluster_sdk::{ExportKind, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
+use serde_json::Value;
 
 use super::{
     connect::{ConnectConfig, PluginConfig},
@@ -26,7 +28,8 @@ pub struct TopologyConfig {
     /// The connector, with its options. Default: `"erlang"`, as in libcluster.
     #[serde(default)]
     #[schemars(
-        description = "Connector, by default \"erlang\" of the plugin libstrategy_epmd.so. \"none\" connects no nodes."
+        description = "Connector, by default \"erlang\" of the plugin libstrategy_epmd.so. \"none\" connects no nodes, \
+                       and is the default with `service` in [node]."
     )]
     pub connect: ConnectConfig,
     /// Whether the failure detector watches the nodes, if the daemon has one. Then a listed node without a
@@ -42,6 +45,9 @@ pub struct TopologyConfig {
     /// Number of nodes that the strategy may report. Further new nodes are ignored.
     #[serde(default = "members_max_default")]
     pub members_max: NonZeroUsize,
+    /// Whether `config` contains the secret of the cluster, which only a shipped plugin may receive.
+    #[serde(skip)]
+    has_cluster_secret: bool,
 }
 
 /// Returns the key of a topology's table: `topologies.NAME`.
@@ -66,6 +72,24 @@ fn members_max_default() -> NonZeroUsize {
 }
 
 impl TopologyConfig {
+    /// Adds the secret of the cluster to the options of `authenticated_gossip`, unless they name their own.
+    pub(super) fn inherit_secret(&mut self, secret: &Value) {
+        let has_own =
+            ["secret", "cookie_file", "cookie_env"].iter().any(|key| self.config.get(key).is_some());
+        if self.strategy == "authenticated_gossip" && !has_own {
+            self.config.insert("secret", secret.clone());
+            self.has_cluster_secret = true;
+        }
+    }
+
+    /// Checks that the plugin of the strategy may receive its options.
+    pub(crate) fn check_recipient(&self, registry: &PluginRegistry) -> Result<(), Reason> {
+        match registry.find(ExportKind::Strategy, &self.strategy) {
+            Ok(source) if self.has_cluster_secret => registry.check_shipped(source),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns whether two topologies share a connector: `connect` and the options of connections must be
     /// equal.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {

@@ -6,7 +6,7 @@ use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::Pl
 
 use super::{
     Config, ConnectorConfig, Diagnostic, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig,
-    topology,
+    secrets, topology,
 };
 
 /// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It
@@ -37,10 +37,13 @@ pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnos
     for (name, topology) in &loaded.config.topologies {
         validator.topology(name, topology);
     }
-    if let Some(Err(reason)) =
-        loaded.config.failure_detector.as_ref().map(super::FailureDetectorConfig::secrets)
+    validator.errors.extend(secrets::errors(loaded));
+    if let Some(detector) = &loaded.config.failure_detector
+        && let Err(reason) = detector.secrets()
     {
-        let error = loaded.error("failure_detector.secret", reason.message());
+        let is_common = !detector.secret.is_empty() && detector.secret == loaded.config.secret;
+        let error =
+            loaded.error(if is_common { "secret" } else { "failure_detector.secret" }, reason.message());
         validator.errors.push(error.with_help(reason.help().map(str::to_owned)));
     }
     validator.errors.extend(unsupported_disconnect(loaded));
@@ -77,6 +80,7 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
     }
     let announces = |topology: &TopologyConfig| {
         let source = registry.find(ExportKind::Strategy, &topology.strategy).ok()?;
+        topology.check_recipient(registry).ok()?;
         let plugin =
             open_plugin(registry, source, &topology.opts.isolation, &topology.config.to_value()).ok()?;
         Some(
@@ -126,7 +130,7 @@ struct PluginValidation<'a> {
 impl Validator<'_> {
     fn topology(&mut self, name: &TopologyName, topology: &TopologyConfig) {
         let path = topology::path(name);
-        self.component(&PluginValidation {
+        let strategy = PluginValidation {
             kind: ExportKind::Strategy,
             name: &topology.strategy,
             config: &topology.config,
@@ -134,7 +138,11 @@ impl Validator<'_> {
             isolation_path: key_path(&key_path(&path, "opts"), "isolation"),
             name_path: key_path(&path, "strategy"),
             config_path: key_path(&path, "config"),
-        });
+        };
+        match topology.check_recipient(self.registry) {
+            Ok(()) => self.component(&strategy),
+            Err(reason) => self.unusable(&strategy, &reason),
+        }
         if let Some(connector) = topology.connect.connector() {
             let connect = key_path(&path, "connect");
             let options = key_path(&connect, &connector.name);

@@ -58,6 +58,9 @@ pub enum StartError {
         /// One error for each wrong option.
         errors: Vec<ConfigError>,
     },
+    /// The plugin of a strategy may not receive the secret of the cluster. (operator)
+    #[error("topology {0}: {1}; {help}", help = .1.help().unwrap_or_default())]
+    NotShipped(TopologyName, Reason),
     /// The failure detector cannot read its secret, or open its port. (operator)
     #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
     FailureDetector(Reason),
@@ -139,10 +142,14 @@ impl DesiredState {
         if registry.config() != &config.plugins {
             registry.apply_config(&config.plugins)?;
         }
+        config.protect_secret(registry, None);
         let resolver = Resolver { registry, local: config.local_node(0) };
         let mut desired =
             Self { config: Config::default(), topologies: BTreeMap::new(), connectors: Vec::new() };
         for (name, topology) in &config.topologies {
+            topology
+                .check_recipient(registry)
+                .map_err(|reason| StartError::NotShipped(name.clone(), reason))?;
             let strategy = PluginRef {
                 kind: ExportKind::Strategy,
                 name: &topology.strategy,

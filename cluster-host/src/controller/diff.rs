@@ -12,7 +12,7 @@ use cluster_plugin::CodeId;
 
 use super::desired::{DesiredConnector, DesiredState, DesiredTopology};
 use crate::{
-    config::{Config, TopologyConfig},
+    config::{Config, NodeConfig, TopologyConfig},
     hooks::HookChanges,
 };
 
@@ -62,6 +62,8 @@ pub(crate) type RestartRequired = Vec<&'static str>;
 pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("cluster", |one, other| one.cluster != other.cluster),
     ("node.name", |one, other| node_name(one) != node_name(other)),
+    ("node.service", |one, other| renames(one, other, |node| &node.service)),
+    ("node.interface", |one, other| renames(one, other, |node| &node.interface)),
     ("failure_detector.port", |one, other| detector_address(one).0 != detector_address(other).0),
     ("failure_detector.bind", |one, other| detector_address(one).1 != detector_address(other).1),
     ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
@@ -90,6 +92,14 @@ fn detector_address(config: &Config) -> (Option<NonZeroU16>, Option<IpAddr>) {
 
 fn disconnect_after(config: &Config) -> Option<Duration> {
     Some(config.failure_detector.as_ref()?.disconnect_after?.get())
+}
+
+/// Whether a key differs from which the name of the node is derived.
+fn renames(one: &Config, other: &Config, key: fn(&NodeConfig) -> &Option<String>) -> bool {
+    one.node
+        .as_ref()
+        .zip(other.node.as_ref())
+        .is_some_and(|(one, other)| one.name != other.name && key(one) != key(other))
 }
 
 fn node_name(config: &Config) -> Option<&NodeName> {
@@ -200,7 +210,7 @@ impl ActiveState {
     /// daemon.
     pub(super) fn can_become(&self, config: &Config) -> Result<(), RestartRequired> {
         if self.config.failure_detector.is_some() != config.failure_detector.is_some() {
-            return Err(vec!["the presence of [failure_detector]"]);
+            return Err(vec!["the presence of [failure_detector] or `secret`"]);
         }
         let differing = RESTART_KEYS.iter().filter(|(_, differs)| differs(&self.config, config));
         let keys: RestartRequired = differing.map(|(key, _)| *key).collect();

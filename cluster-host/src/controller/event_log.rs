@@ -1,7 +1,11 @@
 //! Logs one line for each event, so that the log contains the history of the cluster.
 
-use cluster_core::{Event, EventKind, Health, MemberState, Reason, ReasonCode, Snapshot};
+use std::net::IpAddr;
+
+use cluster_core::{Event, EventKind, Health, Member, MemberState, Reason, ReasonCode, Snapshot};
 use tracing::{debug, info, warn};
+
+use crate::net::{host_and_port, is_loopback_host};
 
 /// Logs an event. Events that an operator can act on are warnings.
 pub(crate) fn log_event(event: &Event, after: &Snapshot) {
@@ -11,7 +15,13 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
     let help = event.reason.as_ref().and_then(Reason::help);
     match event.kind {
         EventKind::NodeDiscovered => debug!(topology, node, "node discovered"),
-        EventKind::NodeUp => info!(topology, node, "node up"),
+        EventKind::NodeUp => {
+            info!(topology, node, "node up");
+            if let Some(address) = event.member.as_deref().and_then(misplaced_loopback) {
+                let help = "announce an address of the network, as `port` in [node] does by default";
+                warn!(node, address, help, "other machines cannot reach the address of a node");
+            }
+        }
         EventKind::NodeDown if is_leaving(event, after) => info!(topology, node, reason, "node down"),
         EventKind::NodeDown => warn!(topology, node, reason, help, "node down"),
         EventKind::NodeLeft => info!(topology, node, reason, "node left"),
@@ -34,6 +44,14 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
             }
         }
     }
+}
+
+/// Returns a loopback address of a member whose name has an address of the network.
+fn misplaced_loopback(member: &Member) -> Option<&String> {
+    if member.name.host().parse::<IpAddr>().ok()?.is_loopback() {
+        return None;
+    }
+    member.addresses.iter().find(|address| is_loopback_host(host_and_port(address).0))
 }
 
 /// Whether the node of an event leaves, or is no longer reported. A node that fails stays a member.

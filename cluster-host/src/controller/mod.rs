@@ -82,6 +82,8 @@ pub(crate) enum Command {
     /// yet.
     Ping(oneshot::Sender<u64>),
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
+    /// Returns the versions of the daemons that the failure detector reaches.
+    Versions(oneshot::Sender<BTreeMap<NodeName, String>>),
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
     UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
     /// Reports whether the parent process has stopped sending keep-alives.
@@ -466,6 +468,10 @@ impl Controller {
                     detector.explain(explanation);
                 }
                 let _gone = answer.send(explanation);
+            }
+            Command::Versions(answer) => {
+                let _gone =
+                    answer.send(self.detector.as_ref().map(FailureDetector::versions).unwrap_or_default());
             }
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name));

@@ -46,7 +46,7 @@ const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Reloads the configuration file and the plugins. Simultaneous reloads run one after the other.
 #[derive(Debug)]
 pub(crate) struct ConfigReloader {
-    config: PathBuf,
+    pub(crate) config: PathBuf,
     meters: Arc<Counters>,
     seen: Mutex<LastSeen>,
     /// Whether the last reload was refused.

@@ -8,10 +8,7 @@ use std::{
 use cluster_core::{Member, NodeName, Snapshot, TopologyName};
 
 use super::hosts::Hosts;
-use crate::status::Unknown;
-
-/// Attribute with the name of the service of a member.
-const SERVICE_ATTRIBUTE: &str = "service";
+use crate::{config::SERVICE_ATTRIBUTE, status::Unknown};
 
 /// Time for the first lookup of the host name of a member.
 const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);

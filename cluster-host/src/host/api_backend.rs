@@ -1,8 +1,8 @@
 //! Gives the HTTP API access to the running host.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
-use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::ExportKind;
@@ -10,7 +10,7 @@ use cluster_sdk::ExportKind;
 use super::HostHandle;
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
-    controller::{ReloadError, Reloaded, UpdateError},
+    controller::{Command, ReloadError, Reloaded, UpdateError},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
@@ -42,6 +42,21 @@ impl Backend for HostHandle {
 
     fn hooks(&self) -> Vec<Hook> {
         self.hooks()
+    }
+
+    fn daemon(&self) -> BoxFuture<'_, Daemon> {
+        let absolute = |path: &Path| Some(std::path::absolute(path).ok()?.to_str()?.to_owned());
+        Box::pin(async move {
+            let mut member_versions = self.request(Command::Versions).await.unwrap_or_default();
+            let members = self.members().members;
+            member_versions.retain(|name, _| members.contains_key(name));
+            Daemon {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                config_file: self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)),
+                plugin_directory: self.registry.directory().and_then(absolute),
+                member_versions,
+            }
+        })
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {

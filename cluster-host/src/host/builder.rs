@@ -62,7 +62,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 pub struct HostBuilder {
     config: Config,
     registry: PluginRegistry,
-    api: Option<Listener>,
+    api: Vec<Listener>,
     probes: Option<Listener>,
     file: Option<PathBuf>,
     incarnation: Option<u64>,
@@ -77,7 +77,7 @@ impl HostBuilder {
         Self {
             config,
             registry,
-            api: None,
+            api: Vec::new(),
             probes: None,
             file: None,
             incarnation: None,
@@ -91,7 +91,7 @@ impl HostBuilder {
     /// Serves the HTTP API.
     #[must_use]
     pub fn listen(mut self, listener: Listener) -> Self {
-        self.api = Some(listener);
+        self.api.push(listener);
         self
     }
 
@@ -167,7 +167,7 @@ impl HostBuilder {
             local_node,
             readiness: Arc::new(Readiness::default()),
             meters: Arc::clone(&counters),
-            api: servers.api.as_ref().map(Listener::client_address),
+            api: servers.api.first().map(Listener::client_address),
         };
         let start_detector =
             |config| FailureDetector::start(config, &desired.config.cluster, Arc::clone(&counters));
@@ -217,7 +217,7 @@ impl HostBuilder {
 
 /// Listening sockets of a host.
 struct Servers {
-    api: Option<Listener>,
+    api: Vec<Listener>,
     probes: Option<Listener>,
     #[cfg(feature = "dns")]
     dns: Option<crate::dns::DnsServer>,
@@ -228,7 +228,7 @@ impl Servers {
         not(feature = "dns"),
         expect(unused_variables, reason = "the configuration refuses the table")
     )]
-    fn bind(config: &Config, api: Option<Listener>, probes: Option<Listener>) -> Result<Self, StartError> {
+    fn bind(config: &Config, api: Vec<Listener>, probes: Option<Listener>) -> Result<Self, StartError> {
         #[cfg(feature = "dns")]
         let bind = |dns| {
             crate::dns::DnsServer::bind(dns).map_err(|error| StartError::Dns { address: dns.listen, error })
@@ -248,8 +248,11 @@ impl Servers {
     ) -> Vec<JoinHandle<io::Result<()>>> {
         let (backend, stopped) = (|| Arc::new(handle.clone()), || stopped(stopping.clone()));
         let mut servers = Vec::new();
-        servers
-            .extend(self.api.map(|it| tokio::spawn(api::serve(it, backend(), Limits::default(), stopped()))));
+        servers.extend(
+            self.api
+                .into_iter()
+                .map(|it| tokio::spawn(api::serve(it, backend(), Limits::default(), stopped()))),
+        );
         servers.extend(self.probes.map(|it| tokio::spawn(api::serve_probes(it, backend(), stopped()))));
         #[cfg(feature = "dns")]
         servers.extend(

@@ -253,7 +253,7 @@ impl HostHandle {
         }
     }
 
-    async fn request<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
+    pub(super) async fn request<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
         let (reply, response) = oneshot::channel();
         self.commands.send(command(reply)).await.ok()?;
         response.await.ok()

@@ -2,7 +2,7 @@
 //!
 //! | listens on | may read | may write |
 //! |---|---|---|
-//! | a Unix socket | the owner of the socket | the owner of the socket |
+//! | a Unix socket | the owner of the socket, and the group of `--socket-group` | the same |
 //! | loopback | every user of the machine; with a token or `client_ca` only clients that have one | clients with a token or certificate, if `allow_writes` is set |
 //! | another address | clients with a token or certificate, over TLS; a token alone only with `allow_plaintext` | the same clients, if `allow_writes` is set |
 

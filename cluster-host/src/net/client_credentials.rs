@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_client::{Address, Client};
+use cluster_client::{Address, Client, Instance};
 use rustls::{ClientConfig, crypto::ring};
 
 use super::{
@@ -31,8 +31,12 @@ pub(crate) struct CredentialFiles {
 
 impl CredentialFiles {
     /// Creates a client for an address, or for the default socket. A Unix socket needs no credentials.
-    pub(crate) fn client(&self, address: Option<Address>) -> Result<Client, CredentialFileError> {
-        let Some(address) = address else { return Ok(Client::default()) };
+    pub(crate) fn client(
+        &self,
+        address: Option<Address>,
+        instance: Option<&Instance>,
+    ) -> Result<Client, CredentialFileError> {
+        let Some(address) = address else { return Ok(Client::local(instance)) };
         let (is_unix, is_tls) = (matches!(address, Address::Unix(_)), matches!(address, Address::Https(_)));
         let is_private = is_tls || is_loopback(&address);
         let mut client = Client::new(address);

@@ -156,7 +156,7 @@ impl ListenAddress {
 impl Default for ListenAddress {
     /// Returns the address where the commands look for the daemon: [`cluster_client::default_socket`].
     fn default() -> Self {
-        Self::Unix(cluster_client::default_socket())
+        Self::Unix(cluster_client::default_socket(None))
     }
 }
 
@@ -245,6 +245,24 @@ impl Listener {
             ListenAddress::Tcp(tcp) => bind_tcp(address, *tcp),
             ListenAddress::Unix(_) => Self::bind(address),
         }
+    }
+
+    /// Lets the members of a group use a Unix socket. `group` is a name or an ID.
+    #[cfg(feature = "cli")]
+    pub(crate) fn allow_group(&self, group: &str) -> io::Result<()> {
+        let ListenAddress::Unix(path) = self.address() else { return Ok(()) };
+        let id = match group.parse() {
+            Ok(id) => id,
+            Err(_name) => nix::unistd::Group::from_name(group)?
+                .ok_or_else(|| io::Error::other("the group does not exist"))?
+                .gid
+                .as_raw(),
+        };
+        // The systemd service may not call `chown`.
+        if fs::metadata(path)?.gid() != id {
+            std::os::unix::fs::chown(path, None, Some(id))?;
+        }
+        fs::set_permissions(path, fs::Permissions::from_mode(0o660))
     }
 
     /// Returns the address, with the selected port.

@@ -6,6 +6,7 @@ mod bearer_token;
 #[cfg(feature = "cli")]
 mod client_credentials;
 mod credential_file;
+mod interfaces;
 mod listener;
 mod socket;
 #[cfg(feature = "tls")]
@@ -24,7 +25,12 @@ pub(crate) use self::tls::TlsClient;
 #[cfg(feature = "tls")]
 pub(crate) use self::tls_client::TlsClient;
 pub(crate) use self::{
-    access::Access, address::host_and_port, listener::ListeningSocket, socket::Socket, tls::Tls,
+    access::Access,
+    address::{host_and_port, is_loopback_host, with_port},
+    interfaces::InterfaceAddress,
+    listener::ListeningSocket,
+    socket::Socket,
+    tls::Tls,
 };
 pub use self::{
     access::AccessConfig,

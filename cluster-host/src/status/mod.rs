@@ -4,9 +4,13 @@ pub(crate) mod counters;
 mod hooks;
 mod plugins;
 mod readiness;
+#[cfg(any(feature = "cli", feature = "metrics"))]
+mod services;
 mod topologies;
 mod unknown;
 
+#[cfg(any(feature = "cli", feature = "metrics"))]
+pub(crate) use self::services::by_service;
 pub use self::{
     counters::Counters,
     plugins::PluginUse,

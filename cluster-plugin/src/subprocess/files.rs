@@ -15,12 +15,15 @@ use std::{
 use cluster_sdk::Reason;
 use serde_json::Value;
 
+use super::hidden_paths::subtract;
 use crate::{isolation::ProcessConfig, platform};
 
 /// Time between two checks of the files. Unlike a watch, this also works in network file systems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Limit of the paths that are checked repeatedly.
 const WATCHED_MAX: usize = 256;
+/// Files that the system replaces. If a secret is below `/etc`, each file there has a rule of its own.
+const RESOLVER_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf"];
 /// Text of `EACCES`. The kernel reports a refusal of Landlock in no other way, and plugins pass only text on.
 const DENIED: &str = "permission denied";
 
@@ -32,6 +35,8 @@ pub(super) struct Files {
     /// The same for the options `read` and `write`.
     read: Arc<[(PathBuf, Option<Identity>)]>,
     write: Arc<[(PathBuf, Option<Identity>)]>,
+    /// Paths that the process may read even if its configuration does not name them.
+    granted: Arc<[PathBuf]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +52,7 @@ impl Files {
         config: &'a Value,
         variables: impl Iterator<Item = &'a str>,
         process: &ProcessConfig,
+        hidden: &[PathBuf],
     ) -> Self {
         let look = |path: &Path| (path.to_owned(), identity(path));
         let of_config = strings(config).into_iter().map(|text| (look(text.as_ref()), can_be_path(text)));
@@ -54,9 +60,14 @@ impl Files {
             of_config.filter(|((_, identity), can_be)| identity.is_some() || *can_be).map(|(path, _)| path);
         let of_variables = variables.map(|text| look(text.as_ref())).filter(|(_, it)| is_file(*it));
         let mut named: Vec<_> = of_config.chain(of_variables).collect();
+        if !hidden.is_empty() {
+            named.extend(RESOLVER_FILES.map(|path| look(path.as_ref())));
+        }
+        let granted =
+            subtract([&*process.read, &process.write, &platform::system_paths()].concat(), hidden).into();
         named.sort_by_key(|(_, identity)| identity.is_none());
         let all = |paths: &[PathBuf]| paths.iter().map(|path| look(path)).collect();
-        Self { named: named.into(), read: all(&process.read), write: all(&process.write) }
+        Self { named: named.into(), read: all(&process.read), write: all(&process.write), granted }
     }
 
     /// Returns the paths that the process may read. A directory in the configuration is not one of them.
@@ -67,13 +78,7 @@ impl Files {
 
     /// Returns all paths below which the process may read.
     fn allowed(&self) -> Vec<PathBuf> {
-        [self.readable(), self.granted()].concat()
-    }
-
-    /// Returns the paths that the process may read even if its configuration does not name them.
-    fn granted(&self) -> Vec<PathBuf> {
-        let listed = self.read.iter().chain(&*self.write).map(|(path, _)| path.clone());
-        listed.chain(platform::system_paths()).collect()
+        [&*self.readable(), &self.granted].concat()
     }
 
     /// Waits until the process has lost its access to a path, and returns the path.
@@ -95,7 +100,8 @@ impl Files {
     pub(super) fn replaced(&self) -> Option<PathBuf> {
         let is_new = |(path, before): &(PathBuf, _)| identity(path).filter(|now| Some(*now) != *before);
         let named = self.named.iter().take(WATCHED_MAX).filter(|entry| is_file(is_new(entry)));
-        let named = named.filter(|(path, _)| !is_within(path, &self.granted()));
+        let directories = || Vec::from_iter(self.granted.iter().filter(|path| path.is_dir()).cloned());
+        let named = named.filter(|(path, _)| !is_within(path, &directories()));
         let listed = self.read.iter().chain(&*self.write).filter(|entry| is_new(entry).is_some());
         named.chain(listed).map(|(path, _)| path.clone()).next()
     }

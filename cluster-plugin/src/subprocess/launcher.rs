@@ -57,6 +57,8 @@ pub(crate) struct Launcher {
     /// Config of the strategy or connector, whose files the processes may read.
     config: Value,
     process: ProcessConfig,
+    /// Paths that no allowed directory includes.
+    hidden: Vec<PathBuf>,
 }
 
 impl Launcher {
@@ -66,6 +68,7 @@ impl Launcher {
         source: Source<'_>,
         process: ProcessConfig,
         config: &Value,
+        hidden: Vec<PathBuf>,
     ) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
             User::find(name).map_err(|message| LoadError::User {
@@ -83,7 +86,15 @@ impl Launcher {
             ),
         };
         let config = config.clone();
-        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, config, process })
+        Ok(Self {
+            program: program.to_owned(),
+            plugin,
+            file,
+            user: user.transpose()?,
+            config,
+            process,
+            hidden,
+        })
     }
 
     /// Prepares a process. Returns its command, and the socket to it, which already contains the first
@@ -111,7 +122,12 @@ impl Launcher {
 
     fn files(&self) -> Files {
         let environment = self.process.environment().variables();
-        Files::new(&self.config, environment.values().filter_map(|value| value.to_str()), &self.process)
+        Files::new(
+            &self.config,
+            environment.values().filter_map(|value| value.to_str()),
+            &self.process,
+            &self.hidden,
+        )
     }
 
     fn send_init(&self, socket: &UnixStream, files: &Files) -> io::Result<()> {
@@ -119,6 +135,7 @@ impl Launcher {
             plugin: self.plugin.clone(),
             read: files.readable(),
             write: self.process.write.clone(),
+            hidden: self.hidden.clone(),
             memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
         }));
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];

@@ -54,6 +54,8 @@ pub(super) struct Init {
     pub(super) read: Vec<PathBuf>,
     /// Files and directories that the process may read and write.
     pub(super) write: Vec<PathBuf>,
+    /// Paths that these directories, and those of the system, do not include.
+    pub(super) hidden: Vec<PathBuf>,
     pub(super) memory_bytes_max: u64,
 }
 

@@ -21,6 +21,7 @@ mod files;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
+mod hidden_paths;
 mod host_proxy;
 mod inherited_fds;
 mod instance;

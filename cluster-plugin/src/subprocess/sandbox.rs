@@ -4,7 +4,7 @@ use std::{fs::File, io};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::message::Init;
+use super::{hidden_paths::subtract, message::Init};
 use crate::platform;
 
 /// Limit of the open file descriptors.
@@ -19,7 +19,8 @@ pub(super) fn enter(init: &Init, plugin: Option<&File>) -> io::Result<()> {
         // little.
         limit(Resource::Data, init.memory_bytes_max)?;
     }
-    platform::confine(&init.read, &init.write, plugin)
+    let read = subtract([platform::system_paths(), init.read.clone()].concat(), &init.hidden);
+    platform::confine(&read, &subtract(init.write.clone(), &init.hidden), plugin)
 }
 
 fn limit(resource: Resource, max: u64) -> io::Result<()> {

@@ -7,6 +7,7 @@
 //! | `trusted_keys` | the same, or one of the keys signed it and the lock file does not list its plugin |
 
 mod lock_file;
+mod shipped;
 
 use std::{
     fs::{self, File},
@@ -17,6 +18,7 @@ use std::{
 use rustix::fs::OFlags;
 
 pub use self::lock_file::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin};
+pub(crate) use self::shipped::ShippedList;
 use crate::{
     config::PluginsConfig,
     inspect::{InspectedPlugin, ProtectedDirectory, RejectReason, RejectedPlugin, TrustLevel, read_chunks},

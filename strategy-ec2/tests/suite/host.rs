@@ -44,7 +44,7 @@ impl Daemon {
             .current_dir(scratch.path())
             .args(["run", "--config", "host.toml", "--plugins", "plugins", "--listen", "unix:api.sock"])
             .envs(KEYS)
-            .envs([("AWS_REGION", "eu-west-1"), ("PRIVATE_IP", "127.0.0.1")])
+            .env("AWS_REGION", "eu-west-1")
             .env("XDG_STATE_HOME", scratch.path())
             .stdout(log.try_clone().unwrap())
             .stderr(log)
@@ -103,6 +103,10 @@ fn the_configurations_of_the_guide_start() {
         .split("```")
         .filter(|block| block.starts_with("toml"));
     let config: String = blocks.map(|block| block.split_once('\n').unwrap().1).collect();
+    // This plugin was not installed with the program, so the secret of the cluster would put it into a sandbox.
+    let config = config
+        .replace("secret = { file = \"/etc/cluster-host/secret\" }", "failure_detector.secret = \"test\"")
+        .replace("[node]", "[node]\ninterface = \"127.0.0.1\"");
     let daemon = Daemon::start(&config);
     let end = Instant::now() + DEADLINE;
     // Without a network, the first lookup of each topology fails.

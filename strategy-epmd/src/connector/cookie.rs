@@ -66,12 +66,14 @@ impl CookieError {
     pub(super) fn help(&self) -> String {
         match self {
             Self::File { path, .. } | Self::NotRegular(path) => format!(
-                "write the cookie of the cluster (erlang:get_cookie() on a node) to {}, readable by the user of cluster-host",
+                "write the cookie of the cluster (erlang:get_cookie() on a node) to {}, readable by the user of cluster-host; \
+                 without Erlang, set connect = \"none\"",
                 path.display()
             ),
             Self::Unset(variable) => format!("set {variable} in the environment of cluster-host"),
             Self::Home { .. } | Self::NoHome => {
-                "set the cookie of the cluster: connect = { erlang = { cookie_file = \"…\" } }, or cookie_env"
+                "set the cookie of the cluster: connect = { erlang = { cookie_file = \"…\" } }, or cookie_env; \
+                 without Erlang, set connect = \"none\""
                     .to_owned()
             }
             Self::Empty(_) | Self::TooLong(_) | Self::Lines(_) => "write the cookie as one line".to_owned(),

@@ -366,6 +366,13 @@ impl Peers {
         self.peers.get(name).map(|peer| (peer.from, peer.port))
     }
 
+    /// Returns [`Peers::address`], unless another node has the same one.
+    pub(super) fn unshared_address(&self, name: &NodeName) -> Option<(Ipv4Addr, Option<NonZeroU16>)> {
+        let address = self.address(name)?;
+        let users = self.peers.values().filter(|peer| (peer.from, peer.port) == address);
+        (users.count() == 1).then_some(address)
+    }
+
     /// Whether this is the last incarnation of any name.
     pub(super) fn has_incarnation(&self, incarnation: u64) -> bool {
         self.newest == Some(incarnation) || self.names.values().any(|known| *known == Some(incarnation))

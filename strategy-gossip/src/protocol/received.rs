@@ -20,7 +20,7 @@ pub enum Received {
     Unreadable,
     /// The datagram is a heartbeat of an Erlang node without distribution, `nonode@nohost`.
     Nameless,
-    /// The option `allow` excludes the host of the node.
+    /// The option `allow` excludes the host of the node, or `multicast_if` excludes other machines.
     NotAllowed,
     /// The datagram is a late message of an earlier start of a node.
     Late,

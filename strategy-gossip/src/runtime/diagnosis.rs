@@ -9,13 +9,17 @@ use std::{
 use cluster_sdk::{Check, LocalNode};
 use tokio::time::{Instant, timeout_at};
 
-use super::{clock::now, secrets::Secrets, socket::OpenSocket};
+use super::{
+    clock::now,
+    secrets::Secrets,
+    socket::{BUFFER_BYTES, OpenSocket},
+};
 use crate::{
     allow::Allow,
     config::{Config, DEFAULT_GROUPS, StrategyKind},
     message::Content,
     probe::{is_probe, new_probe},
-    protection::{DATAGRAM_BYTES_MAX, Format, Protection, Stamp},
+    protection::{Format, Protection, Stamp},
     timestamps::timestamp,
 };
 
@@ -71,7 +75,11 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
     };
     let mut checks = vec![Check::pass("socket", format!("bound to {}:{}", config.if_addr, config.port))];
     if let Some(err) = &socket.group_error {
-        checks.push(Check::fail("multicast", err.to_string(), err.help));
+        checks.push(if config.needs_multicast() {
+            Check::fail("multicast", err.to_string(), err.help)
+        } else {
+            Check::pass("multicast", "this machine has no multicast, and the seeds replace it")
+        });
         if config.unicast.is_empty() {
             return checks;
         }
@@ -111,7 +119,7 @@ impl Observer<'_> {
         let groups = self.config.multicast_addr.iter();
         let groups: Vec<_> = groups.map(|group| SocketAddrV4::new(*group, self.config.port.get())).collect();
         let (mut sent, mut due) = (Ok(()), began);
-        let mut buffer = vec![0; DATAGRAM_BYTES_MAX + 1];
+        let mut buffer = vec![0; BUFFER_BYTES];
         while Instant::now() < deadline {
             let is_enough = self.observation.has_probe && !self.observation.nodes.is_empty();
             if is_enough && began.elapsed() >= LISTEN_ENOUGH {

@@ -13,12 +13,13 @@ use super::{
     clock::now,
     resolver::Answer,
     secrets::Secrets,
+    socket::BUFFER_BYTES,
     transport::{Sent, Transport},
 };
 use crate::{
     config::{Config, StrategyKind},
     health::{Health, Problem},
-    protection::{DATAGRAM_BYTES_MAX, Format},
+    protection::Format,
     protocol::{ALL, Protocol, Received, Tally},
 };
 
@@ -85,7 +86,7 @@ impl Session {
             logged: Vec::new(),
             logged_formats: Vec::new(),
             is_present: true,
-            buffer: vec![0; DATAGRAM_BYTES_MAX + 1],
+            buffer: vec![0; BUFFER_BYTES],
             config,
             ctx,
         };

@@ -2,7 +2,7 @@
 //!
 //! Several processes can share the first port, and only one of them receives a unicast datagram. So challenges
 //! and their answers also go to the private port. They come from the private port too, so that a stateful firewall
-//! takes them for replies.
+//! takes them for replies. With seeds, heartbeats are unicast too, and need the [`relay`].
 
 use std::{
     fmt,
@@ -16,8 +16,11 @@ use socket2::SockRef;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use tokio::net::UdpSocket;
 
-use crate::{config::Config, platform};
+use super::relay::{self, Relay};
+use crate::{config::Config, platform, protection::DATAGRAM_BYTES_MAX};
 
+/// Size of a buffer for one datagram. The last byte reveals a datagram that is too long.
+pub(super) const BUFFER_BYTES: usize = relay::HEADER_BYTES + DATAGRAM_BYTES_MAX + 1;
 /// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its
 /// settings allow.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
@@ -26,6 +29,7 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct OpenSocket {
     shared: UdpSocket,
+    relay: Option<Relay>,
     private: Option<UdpSocket>,
     spare: SpareSocket,
     if_addr: Ipv4Addr,
@@ -59,19 +63,18 @@ impl OpenSocket {
             |source| error("open a UDP socket", source, |_| "check the limits on open files and sockets");
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).map_err(failed)?;
         socket.set_nonblocking(true).map_err(failed)?;
-        platform::share_port(&socket).map_err(failed)?;
         socket.set_broadcast(true).map_err(failed)?;
         if let Err(err) = socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES) {
             tracing::debug!(%err, "receive buffer keeps its size");
         }
         let address = SocketAddrV4::new(config.if_addr, config.port.get());
-        socket
-            .bind(&SockAddr::from(address))
+        let relay = bind(&socket, address, !config.unicast.is_empty())
             .map_err(|source| error(format!("bind {address}"), source, bind_help))?;
         let group_error = if config.broadcast_only { None } else { join(&socket, config).err() };
         let shared = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
         Ok(Self {
             shared,
+            relay,
             private: None,
             spare: SpareSocket::default(),
             if_addr: config.if_addr,
@@ -100,10 +103,17 @@ impl OpenSocket {
 
     /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
     pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, SocketAddrV4)>> {
-        for socket in [&self.shared].into_iter().chain(&self.private) {
+        let private = self.private.as_ref().map(|socket| (socket, None));
+        for (socket, relay) in [(&self.shared, self.relay.as_ref())].into_iter().chain(private) {
             loop {
-                match socket.try_recv_from(buffer) {
-                    Ok((bytes, SocketAddr::V4(from))) => return Ok(Some((bytes, from))),
+                let received = match relay {
+                    Some(relay) => relay.try_receive(socket, buffer),
+                    None => socket.try_recv_from(buffer),
+                };
+                match received {
+                    Ok((bytes, SocketAddr::V4(from))) => {
+                        return Ok(Some(relay::unwrap(buffer.get_mut(..bytes).unwrap_or_default(), from)));
+                    }
                     Ok((_, SocketAddr::V6(_))) => {}
                     Err(err) if err.kind() == ErrorKind::WouldBlock => break,
                     Err(err) if err.kind() == ErrorKind::Interrupted => {}
@@ -145,6 +155,20 @@ impl OpenSocket {
     pub(super) fn receive_error(source: io::Error) -> SocketError {
         error("receive", source, |_| "cluster-host opens the socket again")
     }
+}
+
+/// Binds the shared port. Returns a relay if the socket takes the unicast of an earlier one.
+fn bind(socket: &Socket, address: SocketAddrV4, has_seeds: bool) -> io::Result<Option<Relay>> {
+    let may_relay = has_seeds && address.ip().is_unspecified() && platform::CAN_RELAY;
+    // Before the socket shares the port, it can bind only a free one.
+    let is_first = may_relay && socket.bind(&SockAddr::from(address)).is_ok();
+    platform::share_port(socket)?;
+    if is_first {
+        return Ok(None);
+    }
+    let relay = may_relay.then(|| Relay::try_new(socket, address.port())).transpose()?;
+    socket.bind(&SockAddr::from(address))?;
+    Ok(relay)
 }
 
 fn join(socket: &Socket, config: &Config) -> Result<(), SocketError> {
@@ -216,6 +240,28 @@ mod tests {
             let (bytes, _) = open.try_receive(&mut buffer).unwrap().unwrap();
             assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), expected);
             assert_eq!(open.try_receive(&mut buffer).unwrap(), None);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn with_seeds_each_socket_of_a_port_receives_each_datagram_once() {
+        let config = Config { unicast: vec!["127.0.0.1".parse().unwrap()], ..loopback() };
+        let sockets = [(); 3].map(|()| OpenSocket::try_new(&config).unwrap());
+        let sender = StdUdpSocket::bind("127.0.0.7:0").unwrap();
+        SockRef::from(&sender).set_multicast_if_v4(&Ipv4Addr::LOCALHOST).unwrap();
+        for (number, to) in (0..).zip([Ipv4Addr::LOCALHOST, config.multicast_addr[0], Ipv4Addr::LOCALHOST]) {
+            sender.send_to(&[number], (to, config.port.get())).unwrap();
+            for socket in sockets.iter().rev() {
+                let mut buffer = [0; BUFFER_BYTES];
+                let (bytes, from) = loop {
+                    socket.ready().await.unwrap();
+                    if let Some(received) = socket.try_receive(&mut buffer).unwrap() {
+                        break received;
+                    }
+                };
+                assert_eq!((&buffer[..bytes], from.into()), (&[number][..], sender.local_addr().unwrap()));
+            }
         }
     }
 

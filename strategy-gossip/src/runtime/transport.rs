@@ -91,8 +91,7 @@ impl Transport {
             Ok((socket, private_port)) => {
                 match &socket.group_error {
                     None => health.clear(Problem::Socket),
-                    // With seeds, a machine needs no route for multicast.
-                    Some(_) if !config.unicast.is_empty() && config.multicast_if.is_none() => {
+                    Some(_) if !config.needs_multicast() => {
                         health.clear(Problem::Socket);
                     }
                     Some(err) => self.retry(now, Problem::Socket, err, health),

@@ -96,7 +96,8 @@ fn check_warns_about_connections_without_a_secret() {
     let (code, text) = with_config("check", &tcp);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("FILE:") && text.contains("warning") && text.contains("secret"), "{text}");
-    let (code, text) = with_config("check", &format!("{tcp}config = {{ secret = \"x\" }}\n"));
+    let (code, text) =
+        with_config("check", &format!("{tcp}config = {{ secret = \"the secret of the tests\" }}\n"));
     assert_eq!(code, Some(0), "{text}");
     assert!(!text.contains("warning"), "{text}");
 }

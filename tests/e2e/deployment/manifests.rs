@@ -260,7 +260,11 @@ fn each_manifest_starts_in_the_layout_of_the_image() {
             _ => word.clone(),
         });
         let mut command = tied(words.next().unwrap());
-        command.args(words).env_clear().env("RUNTIME_DIRECTORY", image.path()).env("HOME", image.path());
+        command
+            .args(words)
+            .arg(format!("--listen=unix:{}", in_image("/api.sock")))
+            .env_clear()
+            .env("HOME", image.path());
         for name in variables(&sidecar).keys() {
             command
                 .env(name, if name == "POD_IP" { "127.0.0.1" } else { "a value from the pod or its secret" });

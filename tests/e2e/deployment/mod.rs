@@ -2,4 +2,5 @@
 
 mod install;
 mod manifests;
+mod short_form;
 mod system_files;

@@ -117,3 +117,11 @@ fn the_unit_is_valid_and_well_protected() {
         "the documented limit is wrong: the score is {score}"
     );
 }
+
+#[test]
+fn the_unit_for_further_services_differs_only_in_its_paths() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    let template =
+        read("deploy/systemd/cluster-host@.service").replace("%i.toml --instance %i", "cluster.toml");
+    assert_eq!(template.replace("@%i", "").replace(", for %i", ""), read(UNIT));
+}

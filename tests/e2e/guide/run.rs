@@ -11,7 +11,10 @@ use super::{
     page::{Block, Language, Page},
     repository,
 };
-use crate::harness::host::{outcome, private_directory};
+use crate::harness::{
+    host::{outcome, private_directory},
+    recipe::{SECRET, SECRET_FILE},
+};
 
 /// Time limit for the commands of one page. Some pages build a plugin, and wait for each other.
 const SECONDS_MAX: &str = "900";
@@ -20,6 +23,9 @@ const LINES_SHOWN_MAX: usize = 80;
 /// Lines that complete a partial configuration.
 const NODE: &str = "[node]\nname = \"shop@127.0.0.1\"\n";
 const TOPOLOGY: &str = "[topologies.shop]\nstrategy = \"epmd\"\nconfig = { hosts = [\"b@127.0.0.1\"] }\n";
+/// Checks a configuration on a machine with one address.
+const CHECK: &str = "ip link set lo up; ip link add eth0 up type bridge; ip address add 10.0.0.5/24 dev eth0
+cluster-host check --config checked.toml";
 /// Start of each script. An empty /run hides the files of the machine, such as the default socket of the
 /// daemon.
 const PRELUDE: &str = "set -euo pipefail
@@ -85,9 +91,10 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
             let node = if is_topology { NODE } else { "" };
             let before = if block.is_part { TOPOLOGY } else { "" };
             // Relative paths start at the configuration, so it must be in the directory of the page.
-            let file = write(&format!("{node}{before}{}", block.text), "toml");
+            let text = block.text.replace(SECRET_FILE, &format!("{SECRET:?}"));
+            let file = write(&format!("{node}{before}{text}"), "toml");
             Some(format!(
-                "cp '{0}' checked.toml\ncluster-host check --config checked.toml\nrm checked.toml",
+                "cp '{0}' checked.toml\nunshare --net sh -ec '{CHECK}'\nrm checked.toml",
                 file.display()
             ))
         }

@@ -82,6 +82,17 @@ pub(crate) fn built(file: &str) -> PathBuf {
     path
 }
 
+/// Writes the list of the shipped plugins next to the program, unless it is up to date.
+pub(crate) fn list_shipped() {
+    let directory = Path::new(env!("CARGO_BIN_EXE_cluster-host")).parent().unwrap();
+    let plugins = [BASIC, DNS, EPMD, GOSSIP, K8S, POSTGRES].map(built);
+    let modified = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
+    if modified(&directory.join("shipped.sha256")) < plugins.iter().filter_map(modified).max() {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/shipped-list.sh");
+        assert!(Command::new(script).arg(directory).args(plugins).status().unwrap().success());
+    }
+}
+
 /// Copies a plugin file, with a mode that `cluster-host` accepts: only the owner can write to it.
 pub(crate) fn copy(from: &Path, to: &Path) {
     fs::copy(from, to).unwrap();

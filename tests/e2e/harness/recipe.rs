@@ -7,11 +7,14 @@ use serde_json::Value;
 
 use super::{
     feed::View,
-    host::{Host, outcome},
+    host::{Host, list_shipped, outcome},
 };
 
 /// Name of the daemon that watches a rollout.
 pub(crate) const OBSERVER: &str = "proxy@10.0.0.9";
+/// Source of the secret in the guide, and the value that replaces it.
+pub(crate) const SECRET_FILE: &str = "{ file = \"/etc/cluster-host/secret\" }";
+pub(crate) const SECRET: &str = "the secret of the tests";
 /// The application, as a script whose argument is its port. `/health` fails until [`finish_start`].
 pub(crate) const SHOP: &str = "#!/bin/sh\nexec python3 -m http.server --directory /run/shop-$1 $1\n";
 
@@ -21,7 +24,8 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let page =
         fs::read_to_string(format!("{}/../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let blocks = page.split("```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    blocks.map(str::to_owned).collect()
+    list_shipped();
+    blocks.map(|block| block.replace(SECRET_FILE, &format!("{SECRET:?}"))).collect()
 }
 
 /// Replaces `/run` in the lab by a directory that has only an empty `/run/secrets`.
@@ -94,6 +98,6 @@ fn courses(view: &View) -> Vec<String> {
 /// Returns the configuration of a recipe for the observer, which has no application.
 pub(crate) fn for_observer(config: &str) -> String {
     let name = format!("name = {OBSERVER:?}");
-    let lines = config.lines().filter(|line| !line.starts_with("check = "));
+    let lines = config.lines().filter(|line| !line.starts_with("check") && !line.starts_with("port = 8080"));
     lines.map(|line| if line.starts_with("name = ") { &name } else { line }).collect::<Vec<_>>().join("\n")
 }

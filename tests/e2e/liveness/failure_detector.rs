@@ -9,7 +9,7 @@ use crate::harness::{
     lab::{self, Lab},
 };
 
-const SECRET: &str = "[failure_detector]\nsecret = \"s\"";
+const SECRET: &str = "[failure_detector]\nsecret = \"the secret of the tests\"";
 
 /// Starts a daemon with a fixed list of nodes on a machine of a lab. `more` follows the keys of `[node]`.
 fn start(lab: &Lab, machine: usize, plugins: &Plugins, (node, nodes): (&str, &[String]), more: &str) -> Host {

@@ -40,7 +40,7 @@ impl Site<'_> {
 
     fn start_instance(&self, observer: &Host, machine: usize) -> Instance {
         let address = self.lab.address(machine).to_string();
-        let daemon = self.start_daemon(machine, self.config.replace("10.0.0.5", &address));
+        let daemon = self.start_daemon(machine, self.config.clone());
         // The machines share their files, so each application has its own directory.
         let (starter, name) = (self.lab.starter(machine), format!("shop@{address}"));
         let script = SHOP.replace("shop-$1", &format!("shop-{machine}"));
@@ -58,7 +58,7 @@ fn a_rollout_and_the_outages_are_as_printed() {
     lab::run(7, |lab| {
         let config = recipe::blocks("postgres.md", "toml").remove(0);
         let mut site = Site { lab, server: Postgres::start(), plugins: Plugins::with(&[POSTGRES]), config };
-        let observer = recipe::for_observer(&site.config).replace("10.0.0.9", &lab.address(7).to_string());
+        let observer = recipe::for_observer(&site.config).replace("\"shop\"", "\"proxy\"");
         let observer = site.start_daemon(7, observer);
         let old = [1, 2, 3].map(|machine| site.start_instance(&observer, machine));
         let replace = |(old, machine): (Instance, usize)| {

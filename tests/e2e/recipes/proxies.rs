@@ -63,9 +63,7 @@ fn block(language: &str, number: usize, replacements: &[(&str, &str)]) -> String
 
 fn start_daemon(lab: &Lab, machine: usize, config: &str) -> Host {
     // The default rides out no pause of a busy machine.
-    let config = config
-        .replace("\"10.0.0.", "\"10.77.0.")
-        .replace("[failure_detector]", "[failure_detector]\ntimeout = \"2s\"");
+    let config = config.replace("\"10.0.0.", "\"10.77.0.") + "[failure_detector]\ntimeout = \"2s\"";
     Host::start(Launch {
         config,
         plugins: lab.plugins().to_owned(),
@@ -77,10 +75,8 @@ fn start_daemon(lab: &Lab, machine: usize, config: &str) -> Host {
 impl Instance {
     fn start(lab: &Lab, machine: usize) -> Self {
         let address = SocketAddr::from((lab.address(machine), 8080));
-        let (name, own) = (format!("web-{machine}"), address.to_string());
-        let url = format!("{own}/health\"\ntimeout = \"30s");
-        let replacements = [("web-1", &*name), ("10.0.0.5:8080", &own), ("127.0.0.1:8080/health", &url)];
-        let host = start_daemon(lab, machine, &block("toml", 0, &replacements));
+        let config = recipe::blocks("../guides/services.md", "toml").remove(0);
+        let host = start_daemon(lab, machine, &config.replace("[node]", "[node]\ncheck.timeout = \"30s\""));
         Self { address, host, server: Some(serve(lab, address)) }
     }
 }
@@ -253,7 +249,7 @@ fn nginx_haproxy_and_curl_follow_three_instances_and_then_sixty_without_losing_a
         let directory = private_directory();
         copy(&built(BASIC), &lab.plugins().join(BASIC));
         let mut instances = Vec::from([2, 3, 4].map(|machine| Instance::start(lab, machine)));
-        let mut watcher = start_daemon(lab, 1, &block("toml", 1, &[]));
+        let mut watcher = start_daemon(lab, 1, &block("toml", 0, &[]));
         let (_proxies, load) = (start_proxies(lab, directory.path()), Load::default());
         thread::scope(|scope| {
             let running = Running(&load);

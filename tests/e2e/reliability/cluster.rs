@@ -163,7 +163,7 @@ fn start(lab: &Lab, wrapper: &[&str]) -> [Host; 3] {
     let hosts = [1, 2, 3].map(|machine| {
         let config = format!(
             "[node]\nname = \"{}\"\n[topologies.t]\nstrategy = \"authenticated_gossip\"\nconnect = \"none\"\n\
-             config = {{ secret = \"a long random string\" }}\n[failure_detector]\nsecret = \"another long string\"\n",
+             config = {{ secret = \"the secret of the tests\" }}\n[failure_detector]\nsecret = \"another long string\"\n",
             lab.node(machine)
         );
         let mut starter = lab.starter(machine);

@@ -5,7 +5,7 @@
 //! `docs/operations/monitoring.md` lists all metrics, and `deploy` has alert rules and a dashboard.
 //!
 //! **Invariant:** the number of label values is limited: constants, names of topologies ([`TOPOLOGIES_MAX`]),
-//! and names of plugin counters with lower-case letters, digits and `_` ([`COUNTER_NAME_BYTES_MAX`]).
+//! as many names of services, and names of plugin counters with lower-case letters, digits and `_` ([`COUNTER_NAME_BYTES_MAX`]).
 
 mod exposition;
 mod topology_view;
@@ -20,12 +20,11 @@ use self::{
     topology_view::{StateCounts, TopologyGauges},
 };
 use super::Backend;
-use crate::platform::resident_bytes;
-use crate::state::StateHealth;
+use crate::{platform::resident_bytes, state::StateHealth, status::by_service};
 
 /// Content type of [`exposition`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Maximum number of topologies with metrics.
+/// Maximum number of topologies, and of services, with metrics.
 pub const TOPOLOGIES_MAX: usize = 256;
 /// Maximum length of the name of a plugin counter. Other names are omitted.
 pub const COUNTER_NAME_BYTES_MAX: usize = 64;
@@ -66,6 +65,7 @@ pub fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Error> {
     let mut metrics = Exposition::default();
     add_daemon(&mut metrics, backend);
     add_members(&mut metrics, backend, &snapshot);
+    add_services(&mut metrics, backend, &snapshot);
     add_topologies(&mut metrics, backend, &snapshot, &topologies);
     add_discovery(&mut metrics, &topologies);
     add_counters(&mut metrics, &topologies);
@@ -125,7 +125,7 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
 }
 
 fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
-    let counts = StateCounts::of(snapshot);
+    let counts = StateCounts::of(snapshot.members.values().map(AsRef::as_ref));
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
@@ -146,6 +146,18 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
         "Revision of the event log. It grows with each event.",
         [([], revision)],
     );
+}
+
+fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
+    let (cluster, services) = (backend.counters().cluster.as_str(), by_service(snapshot.members.values()));
+    let mut samples = Vec::new();
+    for (name, instances) in services.iter().take(TOPOLOGIES_MAX) {
+        for (state, count) in StateCounts::of(instances.iter().copied()).iter() {
+            samples
+                .push(([("cluster", cluster), ("service", name), ("state", state.as_str())], float(count)));
+        }
+    }
+    metrics.gauge("cluster_service_instances", "Members with the attribute service, by state.", samples);
 }
 
 fn add_topologies(

@@ -22,9 +22,9 @@ pub(super) struct TopologyGauges {
 }
 
 impl StateCounts {
-    pub(super) fn of(snapshot: &Snapshot) -> Self {
+    pub(super) fn of<'a>(members: impl Iterator<Item = &'a Member>) -> Self {
         let mut counts = Self::default();
-        snapshot.members.values().for_each(|member| counts.add(member.state));
+        members.for_each(|member| counts.add(member.state));
         counts
     }
 

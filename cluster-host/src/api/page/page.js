@@ -96,6 +96,7 @@ function tick(element) {
 const members = new Map();
 let isIsolated = false;
 let topologies = [];
+let versions = {};        // versions of the daemons, by member
 let hasTopologies = false; // whether they were received since the page last connected
 let events = [];          // newest last
 let received = 0;         // number of events
@@ -226,7 +227,7 @@ function renderSummary() {
 		setAttribute(chip, 'aria-label', `${count(number[state], 'member')} ${state}`);
 	}
 	setText(id('members-count'), num(members.size));
-	let [status, text] = summaryOf(notUp);
+	let [status, text] = summaryOf(notUp, renderServices());
 	if (cursor && !isLive) [status, text] = ['lost', `Disconnected. Last status: ${text}`];
 	setAttribute(id('badge'), 'data-status', status);
 	setText(id('summary'), text);
@@ -235,12 +236,31 @@ function renderSummary() {
 	renderFacts(self);
 }
 
-function summaryOf(notUp) {
+/** Lists the services, those with the smallest share of working instances first. Returns the names of those without one. */
+function renderServices() {
+	const services = new Map();
+	for (const { attributes, state } of members.values()) {
+		const name = attributes.service?.toLowerCase();
+		if (name === undefined) continue;
+		if (!services.has(name)) services.set(name, { name, up: 0, all: 0 });
+		services.get(name).all += 1;
+		if (state === 'up') services.get(name).up += 1;
+	}
+	const list = [...services.values()].sort((a, b) => a.up / a.all - b.up / b.all || collator.compare(a.name, b.name));
+	id('services-panel').hidden = !list.length;
+	setText(id('services-count'), num(list.length));
+	id('services').replaceChildren(...list.slice(0, LIST_MAX).map(({ name, up, all }) => make('li', 0,
+		make('i.mark', { 'data-state': up === all ? 'up' : up ? 'degraded' : 'down' }), ' ', make('b', 0, name), ` ${num(up)} of ${num(all)} up`)));
+	return list.filter(({ up }) => !up).map(({ name }) => name);
+}
+
+function summaryOf(notUp, lostServices) {
 	if (cursor === undefined) return ['waiting', 'Connecting …'];
 	const unhealthy = topologies.filter(({ health }) => !HEALTHY.includes(health));
 	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
 	const withMissing = topologies.filter((topology) => missingOf(topology).length > 0);
 	const problems = isIsolated ? ['Isolated: no other member answers, so this machine may be cut off'] : [];
+	if (lostServices.length) problems.push(`no instance of ${few(lostServices, 3)} is up`);
 	if (notUp.length) problems.push(`${num(notUp.length)} of ${count(members.size, 'member')} not up: ${few(notUp, 3)}`);
 	if (unhealthy.length) {
 		const others = unhealthy.length > 1 ? ` and ${unhealthy.length - 1} more` : '';
@@ -254,7 +274,7 @@ function summaryOf(notUp) {
 	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
 	if (problems.length) {
 		const text = problems.join(' · ');
-		const status = notUp.length * 2 >= members.size && notUp.length ? 'broken' : 'degraded';
+		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
 		return [status, text[0].toUpperCase() + text.slice(1)];
 	}
 	if (!hasTopologies) return ['waiting', 'Loading the topologies …'];
@@ -505,6 +525,7 @@ const COLUMNS = [
 	{ title: 'Since', key: (member) => -Date.parse(member.since) },
 	{ title: 'Connections', key: (member) => connectionsOf(member) },
 	{ title: 'Addresses', key: (member) => member.addresses.join(' ') },
+	{ title: 'Version', key: (member) => versions[member.name] ?? '' },
 	{ title: 'Reason', key: reasonOf },
 ];
 const table = { order: [], column: 1, descending: false, isStale: true, cost: 0, sortedAt: 0, timer: 0, rows: [], current: 0 };
@@ -592,7 +613,7 @@ function fillRow({ element, cells, form, state, name, self }, member, index) {
 	setText(name, member.name);
 	setText(self, member.self ? 'this node' : '');
 	if (cells[2].firstChild?.getAttribute('datetime') !== member.since) cells[2].replaceChildren(ticking(member.since, 'age'));
-	[connectionsOf(member), member.addresses.join(' '), reasonOf(member)].forEach((text, offset) => {
+	[connectionsOf(member), member.addresses.join(' '), versions[member.name], reasonOf(member)].forEach((text, offset) => {
 		setText(cells[3 + offset], text || '–');
 		setAttribute(cells[3 + offset], 'title', text);
 	});
@@ -733,8 +754,10 @@ let topologiesTimer = 0;
 function refreshTopologies() {
 	topologiesTimer ||= setTimeout(async () => {
 		topologiesTimer = 0;
-		const response = await request('v1/topologies');
+		const [response, daemon] = await Promise.all([request('v1/topologies'), request('v1/daemon')]);
 		if (!response) return;
+		versions = daemon?.member_versions ?? {};
+		renderTable();
 		const before = topologies.map(({ name }) => name).join(' ');
 		topologies = response.topologies;
 		hasTopologies = true;
@@ -813,10 +836,10 @@ const LIVENESS = {
 	frozen: 'Its machine runs, and the node or its daemon does not answer.',
 };
 
-function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, disconnect, damped_until: dampedUntil }) {
+function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, daemon_version: version, disconnect, damped_until: dampedUntil }) {
 	if (!result) return [];
 	return [make('h3', 0, 'Failure detector'), make('div.fact-box', 0, make('h4', 0, result), pairs([
-		['meaning', LIVENESS[result]], ['address', address],
+		['meaning', LIVENESS[result]], ['address', address], ['version', version],
 		['warning', isOnlyTcp ? 'It answers only by TCP. Allow the port for UDP.' : ''],
 		['connection', disconnect],
 		['up again', dampedUntil && ticking(dampedUntil, 'in')]]))];

@@ -75,7 +75,7 @@ async fn status_of(server: &Server, line: &str, headers: &[&str]) -> u16 {
 /// Creates a client that uses TLS.
 fn tls_client(server: &Server, files: &CredentialFiles) -> Client {
     let address = format!("https://localhost:{}", port(server)).parse().unwrap();
-    files.client(Some(address)).unwrap()
+    files.client(Some(address), None).unwrap()
 }
 
 /// A new content of the file takes effect immediately. If the file is missing, or other users can read it,
@@ -248,7 +248,7 @@ fn credentials_are_refused_if_they_are_invalid_or_not_protected() {
     let files = Files::new();
     let refusal = |credentials: &CredentialFiles| {
         let address = "https://localhost:1".parse().unwrap();
-        let refused = credentials.client(Some(address)).unwrap_err().to_string();
+        let refused = credentials.client(Some(address), None).unwrap_err().to_string();
         refused.replace(files.0.path().to_str().unwrap(), "DIR") + "\n"
     };
     let authority = Authority::generate();
@@ -265,7 +265,7 @@ fn credentials_are_refused_if_they_are_invalid_or_not_protected() {
     .assert_eq(&lines);
 
     let token = CredentialFiles { token: Some(files.token(TOKEN)), ..CredentialFiles::default() };
-    let client = |address: &str| token.client(Some(address.parse().unwrap()));
+    let client = |address: &str| token.client(Some(address.parse().unwrap()), None);
     for address in ["http://127.0.0.1:1", "http://[::1]:1", "http://localhost"] {
         assert!(client(address).is_ok(), "{address}");
     }
@@ -275,5 +275,5 @@ fn credentials_are_refused_if_they_are_invalid_or_not_protected() {
     }
     // A Unix socket needs no credentials.
     let unused = CredentialFiles { token: Some(files.path("none")), ..CredentialFiles::default() };
-    assert!(unused.client(Some("unix:x".parse().unwrap())).is_ok());
+    assert!(unused.client(Some("unix:x".parse().unwrap()), None).is_ok());
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_client::{
-    EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync, Target,
+    Daemon, EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync, Target,
     Topologies, UpdatedNode,
 };
 use cluster_core::{Explanation, MemberState, NODE_NAME_CHARS_MAX, NodeName};
@@ -139,6 +139,8 @@ fn paths(schemas: &mut Schemas) -> Value {
         &none,
         &content,
     );
+    let content = schemas.json::<Daemon>();
+    paths["/v1/daemon"]["get"] = schemas.operation("daemon", "Show versions and files.", &none, &content);
     let content = schemas.json::<Hooks>();
     paths["/v1/hooks"]["get"] =
         schemas.operation("hooks", "List the hooks with their positions.", &none, &content);

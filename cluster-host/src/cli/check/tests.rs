@@ -129,7 +129,7 @@ fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
         text,
         ExitCode::FAILURE,
         &expect![[r#"
-            DIR/host.toml:2: clustre: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`
+            DIR/host.toml:2: clustre: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
             DIR/host.toml:5: topologies.one.config.hots: unknown key; did you mean `hosts`? possible: `hosts`, `interval`
             DIR/host.toml:6: topologies.one.config.interval: expected a whole number from 0 to 65535, found string "x"
             DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `hold`, `interval`, `port`
@@ -171,7 +171,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
     for (section, line) in [
         (
             "[plugin]",
-            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`",
+            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`",
         ),
         (
             "[plugins]\nlok = 'x'",
@@ -288,7 +288,7 @@ fn json_of_an_invalid_configuration_has_each_error_with_its_line_and_key() {
                   "line": 2,
                   "path": "clustre",
                   "message": "unknown key",
-                  "help": "did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `state`, `topologies`"
+                  "help": "did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`"
                 },
                 {
                   "file": "DIR/host.toml",

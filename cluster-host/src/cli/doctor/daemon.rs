@@ -11,6 +11,7 @@ use cluster_sdk::Check;
 
 use super::{
     failure_detector,
+    machine::is_own,
     report::{Phase, Report, Subject},
 };
 use crate::config::{FailureDetectorConfig, LoadedConfig};
@@ -82,6 +83,15 @@ impl Daemon {
         members.filter(move |member| {
             !member.is_self && member.topologies.iter().any(|reported| reported.name.as_str() == topology)
         })
+    }
+
+    /// Returns the IP addresses at which the failure detector reaches the members.
+    pub(super) fn detector_hosts(&self) -> impl Iterator<Item = String> {
+        let explanations = self.state().into_iter().flat_map(|state| state.explanations.values());
+        explanations
+            .filter_map(|it| Some(it.failure_detector_address?.ip()))
+            .filter(|ip| !is_own(*ip))
+            .map(|ip| ip.to_string())
     }
 
     /// Returns whether a topology reports a node.

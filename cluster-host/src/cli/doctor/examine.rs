@@ -7,9 +7,9 @@
 //! No check needs the daemon: each strategy runs alone, and strategies and connectors have checks of their
 //! own. They announce nothing, and they leave no connection open.
 
-use std::{path::PathBuf, time::Duration};
+use std::{os::unix::net::UnixStream, path::PathBuf, time::Duration};
 
-use cluster_client::Address;
+use cluster_client::{Address, Client, Instance};
 use cluster_core::{NodeName, TopologyName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
@@ -38,6 +38,7 @@ pub(super) struct DoctorRequest {
     pub(super) node: Option<NodeName>,
     /// Address of the daemon, if it differs from the one in the configuration.
     pub(super) api: Option<Address>,
+    pub(super) instance: Option<Instance>,
     pub(super) credentials: CredentialFiles,
     pub(super) without_daemon: bool,
     /// Limit of each strategy, and of each check of a connector.
@@ -82,6 +83,7 @@ pub(super) async fn examine(
         hosts.extend(result.nodes.iter().map(|node| node.host().to_owned()));
         report.extend(result.report);
     }
+    hosts.extend(daemon.detector_hosts());
     machine::check(&loaded, &hosts, &mut report).await;
     daemon.check(&loaded, &topologies, &mut report).await;
     if !report.has("clocks") {
@@ -96,8 +98,13 @@ async fn read_daemon(request: &DoctorRequest, config: Option<&Config>) -> Daemon
     if request.without_daemon {
         return Daemon::Skipped;
     }
-    let address = request.api.clone().or_else(|| config?.api.listen.clone().map(Address::from));
-    match request.credentials.client(address) {
+    let instance = request.instance.as_ref();
+    // A daemon with a port also has its socket, which needs no token.
+    let has_socket =
+        matches!(Client::local(instance).address(), Address::Unix(path) if UnixStream::connect(path).is_ok());
+    let configured = config.and_then(|it| it.api.listen.clone()).map(Address::from);
+    let configured = configured.filter(|it| matches!(it, Address::Unix(_)) || !has_socket);
+    match request.credentials.client(request.api.clone().or(configured), instance) {
         Ok(client) => Daemon::read(&client, config.and_then(|it| Some(&it.node.as_ref()?.name))).await,
         Err(error) => Daemon::Unreachable(error.to_string().into()),
     }

@@ -9,6 +9,7 @@ use cluster_sdk::Check;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
 
 use super::{
+    application,
     report::{Phase, Report, Subject},
     resolve::resolve,
 };
@@ -32,6 +33,12 @@ pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report:
     let addresses: Vec<IpAddr> = interfaces.values().flat_map(|it| it.addresses.iter().copied()).collect();
     report.add(Phase::NodeName, &subject, check_name(loaded, &addresses, other_hosts).await);
     report.add(Phase::Interfaces, &subject, check_interfaces(&interfaces));
+    let remote = other_hosts.iter().find(|host| host.parse().is_ok_and(|address| !is_own(address)));
+    for address in loaded.config.node.iter().flat_map(|node| &node.addresses) {
+        if let Some(check) = application::check(address, remote).await {
+            report.add(Phase::Interfaces, &subject, check);
+        }
+    }
 }
 
 async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts: &[String]) -> Check {
@@ -79,8 +86,12 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
             .map(|_| "; behind NAT, set `advertise` in [failure_detector]");
         return Check::fail("name", details, rename() + nat.unwrap_or_default());
     };
+    // Debian resolves the own host name to loopback. Without a connector, only the announced addresses matter then.
+    let is_unused = !node.addresses.is_empty()
+        && loaded.config.topologies.values().all(|it| it.connect == ConnectConfig::None);
     let is_remote = |host: &&String| host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback());
     if address.is_loopback()
+        && !is_unused
         && let Some(remote) = other_hosts.iter().find(is_remote)
     {
         let details =
@@ -91,7 +102,7 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
 }
 
 /// Returns whether an address belongs to this machine: no other address can be bound.
-fn is_own(address: IpAddr) -> bool {
+pub(super) fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind(SocketAddr::new(address, 0)).is_ok()
 }
 

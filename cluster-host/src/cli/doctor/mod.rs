@@ -1,10 +1,12 @@
 //! `cluster-host doctor`: finds out why nodes are not connected.
 
+mod application;
 mod configuration;
 mod daemon;
 mod discovery;
 mod examine;
 mod failure_detector;
+mod files;
 mod machine;
 mod member;
 mod report;
@@ -17,7 +19,7 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use cluster_core::NodeName;
 use cluster_sdk::{CheckResult, ConfigDuration};
@@ -25,6 +27,7 @@ use serde::Serialize;
 
 use self::{
     examine::DoctorRequest,
+    files::Files,
     report::{Entry, Report},
 };
 use super::{
@@ -41,7 +44,7 @@ prints the cause and a suggested fix. It changes nothing in the cluster. The dae
 if it runs, its state is checked too.
 
 Examples:
-  cluster-host doctor --config cluster.toml
+  cluster-host doctor
   cluster-host doctor --config cluster.toml --topology shop --node app@10.0.0.7
   cluster-host doctor --config cluster.toml --without-daemon --json    # before the first start
   cluster-host doctor --api unix:/run/shop.sock    # a daemon without a file, as in Elixir
@@ -52,7 +55,7 @@ Exit codes: 0 no check failed, 1 a check failed, 2 wrong usage.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct DoctorArgs {
-    /// Configuration file (TOML) [default: cluster.toml]
+    /// Configuration file (TOML) [default: that of the running daemon, or cluster.toml]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -113,21 +116,39 @@ impl<'a> From<&'a Entry> for CheckJson<'a> {
 
 pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
     logging::init(LogFormat::default(), args.log_level)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (api, instance, credentials) = args.api.parts();
+    let files = if args.config.is_some() {
+        Files { config: args.config, plugins: None }
+    } else {
+        let client = if args.without_daemon {
+            None
+        } else {
+            Some(credentials.client(api.clone(), instance.as_ref())?)
+        };
+        runtime.block_on(Files::find(client.as_ref(), instance.as_ref()))
+    };
+    ensure!(
+        files.config.is_some() || (args.topology.is_none() && args.node.is_none()),
+        "--topology and --node need --config"
+    );
     // Errors of the plugin directory are reported if a topology needs a plugin.
-    let mut registry = plugins::registry(&args.directory.plugins)?;
-    let (api, credentials) = args.api.parts();
-    let default = PathBuf::from("cluster.toml");
-    let needs_file = api.is_none() || args.topology.is_some() || args.node.is_some() || default.exists();
+    let mut registry = match files.plugins {
+        Some(of_daemon) if args.directory.plugins == plugins::default_directory() => {
+            plugins::registry(&of_daemon)?
+        }
+        _ => plugins::registry(&args.directory.plugins)?,
+    };
     let request = DoctorRequest {
-        config: args.config.or_else(|| needs_file.then_some(default)),
+        config: files.config,
         topology: args.topology,
         node: args.node,
         api,
+        instance,
         credentials,
         without_daemon: args.without_daemon,
         time_limit: args.timeout.get(),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let examined = runtime.block_on(examine::examine(&request, &mut registry));
     // A name resolution may still hang.
     runtime.shutdown_background();

@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn api_args(address: Address) -> ApiArgs {
-    ApiArgs { address: Some(address), token_file: None, ca: None, cert: None, key: None }
+    ApiArgs { address: Some(address), instance: None, token_file: None, ca: None, cert: None, key: None }
 }
 
 fn args(server: &Server, members: usize, timeout: Duration) -> WaitArgs {

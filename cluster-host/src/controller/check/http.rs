@@ -42,6 +42,11 @@ pub(super) struct Connection {
     driver: Fuse<BoxFuture<'static, ()>>,
 }
 
+/// The application has answered, with a status that fails the check.
+#[derive(Debug, thiserror::Error)]
+#[error("HTTP status {0}")]
+pub(super) struct StatusError(pub(super) StatusCode);
+
 struct Response {
     status: StatusCode,
     location: Option<HeaderValue>,
@@ -71,7 +76,7 @@ impl HttpCheck {
         for _ in 0..=REDIRECTS_MAX {
             let Response { status, location, connection } = self.send(&url, headers.clone()).await?;
             if !status.is_success() && !status.is_redirection() {
-                bail!("HTTP status {status}");
+                bail!(StatusError(status));
             }
             let location = location.filter(|_| status.is_redirection());
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();

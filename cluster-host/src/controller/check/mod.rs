@@ -19,7 +19,10 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
-use self::{http::HttpCheck, keep_alive::KeepAlive};
+use self::{
+    http::{HttpCheck, StatusError},
+    keep_alive::KeepAlive,
+};
 use crate::{config::CheckConfig, platform};
 
 /// Number of consecutive failures that count by default.
@@ -65,6 +68,7 @@ pub(super) struct Checker {
 struct Failure {
     cause: String,
     is_refused: bool,
+    help: &'static str,
 }
 
 impl Checker {
@@ -154,7 +158,9 @@ async fn repeat(
             events.send(event).await.ok()?;
         }
         let result = result.map_err(|failure| {
-            ReasonCode::CheckFailed.because(format!("its check fails: {}", failure.cause))
+            ReasonCode::CheckFailed
+                .because(format!("its check fails: {}", failure.cause))
+                .with_help(failure.help)
         });
         let is_change = reported.as_ref().is_none_or(|(last, at)| {
             last.is_ok() != result.is_ok() || (*last != result && now >= *at + REASON_INTERVAL)
@@ -190,11 +196,20 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
         None => timeout(config.timeout.get(), check_without_http(config)).await,
     };
     let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
-    result.map_err(|error| Failure {
-        is_refused: error
-            .downcast_ref::<io::Error>()
-            .is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused),
-        cause: error.to_string(),
+    result.map_err(|error| {
+        let is_refused =
+            error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused);
+        let help = match error.downcast_ref::<StatusError>().map(|it| it.0.as_u16()) {
+            Some(404 | 405 | 410) => "set `check.http` to a path that the application serves",
+            Some(400..500) => {
+                "set the `check.headers` that the application requires, such as host or authorization"
+            }
+            None if is_refused => {
+                "start the application; it must listen at the address of the check, not only on loopback"
+            }
+            _ => "see the log of the application, or correct [node.check]",
+        };
+        Failure { cause: error.to_string(), is_refused, help }
     })
 }
 

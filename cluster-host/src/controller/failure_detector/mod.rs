@@ -268,6 +268,15 @@ impl FailureDetector {
         }
     }
 
+    /// Returns the versions of the local daemon and of those that answer.
+    pub(super) fn versions(&self) -> BTreeMap<NodeName, String> {
+        let Some(detector) = &self.detector else { return BTreeMap::new() };
+        let version = |name| self.network.sessions.version(detector.address(name)?)?.program.clone();
+        let alive = self.hosts.names().filter(|name| detector.is_alive(name));
+        let local = Version::current().program.map(|version| (detector.name().clone(), version));
+        alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
+    }
+
     /// Passes the location of a node to the detector, if both are known.
     fn locate(&mut self, name: &NodeName) {
         let is_visible = self.participation(name) == Some(Participation::Connected);

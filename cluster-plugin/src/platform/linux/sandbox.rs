@@ -58,8 +58,7 @@ fn restrict_files(
 ) -> Result<RulesetStatus, RulesetError> {
     let (read, write) = (AccessFs::from_read(LANDLOCK), AccessFs::from_all(LANDLOCK));
     let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
-    let mut ruleset = allow(ruleset, system_paths().into_iter(), read)?;
-    ruleset = allow(ruleset, readable.iter().cloned(), read)?;
+    let mut ruleset = allow(ruleset, readable.iter().cloned(), read)?;
     ruleset = allow(ruleset, writable.iter().cloned(), write)?;
     ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
     if let Some(plugin) = plugin {

@@ -4,6 +4,7 @@ mod load;
 mod opening;
 mod paint;
 mod safety;
+mod services;
 mod token;
 mod visit;
 

@@ -41,7 +41,7 @@ fn start_b(lan: &Lan, options: &str) -> Host {
 #[test]
 fn passes_in_a_working_cluster() {
     let lan = Lan::new();
-    let secret = "secret = \"same\"";
+    let secret = "secret = \"same, long enough\"";
     let _b = start_b(&lan, secret);
     setup(&lan, secret).diagnose().check_passed();
 }
@@ -61,8 +61,8 @@ fn reports_nodes_of_another_cluster() {
 #[test]
 fn reports_another_secret() {
     let lan = Lan::new();
-    let b = start_b(&lan, "secret = \"vanilla\"");
-    setup(&lan, "secret = \"chocolate\"").diagnose().check(&expect![[r#"
+    let b = start_b(&lan, "secret = \"vanilla, long enough\"");
+    setup(&lan, "secret = \"chocolate, long enough\"").diagnose().check(&expect![[r#"
         fail secret [lan] heartbeats of 127.0.0.1 are protected with another secret
           fix: give all nodes the same secret; also compare the line breaks in the files
         check failed: secret (lan): heartbeats of 127.0.0.1 are protected with another secret; to fix it: give all nodes the same secret; also compare the line breaks in the files.
@@ -74,7 +74,7 @@ fn reports_another_secret() {
     "#]]);
     drop(b);
     let _b = start_b(&lan, "");
-    setup(&lan, "secret = \"chocolate\"").diagnose().check(&expect![[r#"
+    setup(&lan, "secret = \"chocolate, long enough\"").diagnose().check(&expect![[r#"
         fail secret [lan] heartbeats of 127.0.0.1 are not encrypted, but this topology has a secret
           fix: set the same secret there
         check failed: secret (lan): heartbeats of 127.0.0.1 are not encrypted, but this topology has a secret; to fix it: set the same secret there.

@@ -1,0 +1,56 @@
+//! Finds the configuration and the plugins that `doctor` checks without `--config`.
+
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use cluster_client::{Address, Client, Instance};
+
+use crate::config::SYSTEM_DIRECTORY;
+
+const CONFIG_DEFAULT: &str = "cluster.toml";
+
+#[derive(Debug)]
+pub(super) struct Files {
+    /// `None` if only the running daemon can be checked.
+    pub(super) config: Option<PathBuf>,
+    pub(super) plugins: Option<PathBuf>,
+}
+
+impl Files {
+    /// Returns the files of the running daemon, or else the usual configuration.
+    pub(super) async fn find(client: Option<&Client>, instance: Option<&Instance>) -> Self {
+        let local = Some(PathBuf::from(CONFIG_DEFAULT)).filter(|path| path.exists());
+        if let Some(client) = client
+            && let Ok(daemon) = client.daemon().await
+        {
+            // The daemon at a port may run on another machine.
+            let is_here = matches!(client.address(), Address::Unix(_));
+            return match daemon.config_file.map(PathBuf::from) {
+                Some(path) if is_here && is_trusted(&path) => {
+                    Self { config: Some(path), plugins: daemon.plugin_directory.map(PathBuf::from) }
+                }
+                Some(_) => Self { config: local, plugins: None },
+                None => Self { config: None, plugins: None },
+            };
+        }
+        if local.is_none() && client.is_some_and(|it| it.address() != Client::local(instance).address()) {
+            return Self { config: None, plugins: None };
+        }
+        let of_service = |name: &str| Path::new(SYSTEM_DIRECTORY).join(name);
+        let config = match instance {
+            Some(instance) => of_service(&format!("{instance}.toml")),
+            None if local.is_none() && of_service(CONFIG_DEFAULT).exists() => of_service(CONFIG_DEFAULT),
+            None => CONFIG_DEFAULT.into(),
+        };
+        Self { config: Some(config), plugins: None }
+    }
+}
+
+/// `doctor` runs the commands in a configuration, often as root. So another user must not choose them.
+fn is_trusted(file: &Path) -> bool {
+    let user = rustix::process::geteuid().as_raw();
+    let is_own = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.uid() == 0 || it.uid() == user);
+    is_own(file) && file.parent().is_some_and(is_own)
+}

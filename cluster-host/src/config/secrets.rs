@@ -1,0 +1,107 @@
+//! Finds secrets that protect nothing. No message contains the value of a secret.
+
+use std::{os::unix::fs::MetadataExt as _, path::Path};
+
+use cluster_sdk::{
+    Secret,
+    config::{key_path, one_or_many},
+};
+
+use super::{Diagnostic, LoadedConfig, settings::SYSTEM_DIRECTORY, topology};
+
+/// 128 bits. One recorded datagram is enough to guess a shorter secret offline.
+const SECRET_BYTES_MIN: usize = 16;
+/// Placeholder of earlier versions of the guide.
+const PUBLISHED: &str = "a long random string";
+/// Options of strategies with a credential that another system has issued.
+const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
+const KEYGEN_HELP: &str = "create a file with 'cluster-host keygen FILE', and write { file = \"FILE\" }";
+const OTHERS_READ: u32 = 0o004;
+
+/// Returns the secrets that are public, or that are the name of their source.
+pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
+    let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
+    let error = |(path, secret): (String, Secret)| {
+        let value = secret.reveal().ok()?;
+        let (message, help) = match &value {
+            text if text == PUBLISHED => ("is a published example", KEYGEN_HELP),
+            text if secret != Secret::inline(text) => return None,
+            text if is_variable(text) => {
+                ("is the name of a variable, not its value", "write { env = \"NAME\" }")
+            }
+            text if is_path(text, loaded.file()) => {
+                ("is the path of a file, not its content", "write { file = \"PATH\" }")
+            }
+            _ => return None,
+        };
+        Some(loaded.error(&path, message).with_help(Some(help.to_owned())))
+    };
+    of_cluster(loaded).into_iter().chain(credentials).filter_map(error).collect()
+}
+
+pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
+    for (path, secret) in of_cluster(loaded) {
+        // The package for Elixir writes the Erlang cookie into the other keys.
+        let is_chosen = path == "secret" || loaded.is_written(&path);
+        if is_chosen && secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
+            warn(
+                &path,
+                format!("has fewer than {SECRET_BYTES_MIN} bytes, so it can be guessed"),
+                KEYGEN_HELP,
+            );
+        }
+        // Elsewhere, a directory or a container may protect the file.
+        if let Some(file) = secret.path().filter(|file| file.starts_with(SYSTEM_DIRECTORY))
+            && file.metadata().is_ok_and(|it| it.mode() & OTHERS_READ != 0)
+        {
+            let message = format!("each user of this machine can read {}", file.display());
+            warn(&path, message, "give it to the user of the daemon, with the mode 400");
+        }
+    }
+    for (name, topology) in &loaded.config.topologies {
+        if !loaded.config.secret.is_empty()
+            && topology.strategy == "gossip"
+            && topology.config.get("secret").is_none()
+        {
+            let message = "the secret of the cluster does not protect this strategy".to_owned();
+            warn(&key_path(&topology::path(name), "strategy"), message, "use `authenticated_gossip`");
+        }
+    }
+}
+
+/// Returns the secrets that the daemons share, each with the key at which it is written.
+fn of_cluster(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
+    let common = &loaded.config.secret;
+    let of_detector = loaded.config.failure_detector.iter().flat_map(|detector| &detector.secret);
+    let of_detector = of_detector.map(|it| ("failure_detector.secret".to_owned(), it.clone()));
+    let overrides = of_detector.chain(of_strategies(loaded, "secret")).filter(|(_, it)| !common.contains(it));
+    common.iter().map(|it| ("secret".to_owned(), it.clone())).chain(overrides).collect()
+}
+
+fn of_strategies(loaded: &LoadedConfig, key: &str) -> Vec<(String, Secret)> {
+    let mut found = Vec::new();
+    for (name, topology) in &loaded.config.topologies {
+        let secrets = topology.config.get(key).and_then(|value| one_or_many::<_, Secret>(value).ok());
+        let path = format!("{}.config.{key}", topology::path(name));
+        found.extend(secrets.into_iter().flatten().map(|secret| (path.clone(), secret)));
+    }
+    found
+}
+
+/// Whether a text is `$NAME` of a shell, or `$(NAME)` of Kubernetes. A random password has letters of both cases.
+fn is_variable(text: &str) -> bool {
+    let name = text.strip_prefix('$').unwrap_or_default().trim_matches(['(', ')']);
+    let has_only = |is_letter: fn(&char) -> bool| {
+        name.chars().all(|it| is_letter(&it) || it.is_ascii_digit() || it == '_')
+    };
+    !name.is_empty() && (has_only(char::is_ascii_uppercase) || has_only(char::is_ascii_lowercase))
+}
+
+/// Whether a text names a file, or a place in a directory. Base64 can begin with a slash, so the root does not count.
+fn is_path(text: &str, config: &Path) -> bool {
+    let path = Path::new(text);
+    let mut directories = path.ancestors().skip(1).filter(|it| it.parent().is_some());
+    path.is_file()
+        || config.with_file_name("").join(path).is_file()
+        || (path.is_absolute() && directories.any(Path::is_dir))
+}

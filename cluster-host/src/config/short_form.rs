@@ -1,0 +1,136 @@
+//! Derives the name, the address and the check of `[node]` from `service` and `port`, so that one file serves all
+//! machines. A value of a wrong type is left for the parser to report.
+
+use cluster_sdk::config::ConfigError;
+use serde_json::{Map, Value, json};
+
+use super::node::{SERVICE_ATTRIBUTE, address_error, is_service_name};
+use crate::net::{InterfaceAddress, host_and_port, with_port};
+
+/// Host in the keys that cannot be derived, so that they cause no further error.
+const UNKNOWN_HOST: &str = "unknown.invalid";
+
+/// Result of [`expand`].
+#[derive(Debug, Default)]
+pub(super) struct Expansion {
+    /// Errors, with paths below `node`.
+    pub(super) errors: Vec<ConfigError>,
+    /// Whether the machine has no address yet.
+    pub(super) lacks_address: bool,
+}
+
+/// Adds the derived keys to the table `[node]`.
+pub(super) fn expand(node: &mut Map<String, Value>) -> Expansion {
+    let mut expansion = Expansion::default();
+    let host = expansion.host(node);
+    if let Some(service) = node.get("service").cloned() {
+        let basename = service.as_str().filter(|it| is_service_name(it)).unwrap_or("unknown");
+        node.entry("name").or_insert_with(|| format!("{basename}@{host}").into());
+        if let Value::Object(attributes) = node.entry("attributes").or_insert_with(|| json!({}))
+            && attributes
+                .insert(SERVICE_ATTRIBUTE.to_owned(), basename.into())
+                .is_some_and(|it| it != service)
+        {
+            expansion.refuse("attributes.service", "differs from `service`", "remove it");
+        }
+    }
+    if let Some(port) = node.get("port") {
+        let port = port.as_u64().and_then(|it| u16::try_from(it).ok()).unwrap_or_default().max(1);
+        expansion.add_port(node.entry("addresses").or_insert_with(|| json!([host])), port);
+    }
+    expansion.complete_check(node);
+    expansion
+}
+
+impl Expansion {
+    /// Returns the host of the node: that of `addresses`, an IP address in `name`, or the address of this machine.
+    fn host(&mut self, node: &Map<String, Value>) -> String {
+        let text = |key| node.get(key).and_then(Value::as_str);
+        let is_needed =
+            node.contains_key("port") || (node.contains_key("service") && !node.contains_key("name"));
+        if !is_needed || node.contains_key("addresses") {
+            if node.contains_key("interface") {
+                self.refuse("interface", "has no effect, because no address is derived", "remove it");
+            }
+            return addresses(node).next().map_or(UNKNOWN_HOST, |it| host_and_port(it).0).to_owned();
+        }
+        let in_name = text("name").and_then(|name| name.split_once('@')?.1.parse::<std::net::IpAddr>().ok());
+        match (in_name, text("interface")) {
+            (Some(ip), None) => ip.to_string(),
+            (_, selector) => self.machine_address(selector),
+        }
+    }
+
+    fn machine_address(&mut self, selector: Option<&str>) -> String {
+        let all = InterfaceAddress::all();
+        let list = |addresses: &[&InterfaceAddress]| {
+            Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ")
+        };
+        match InterfaceAddress::candidates(&all, selector).as_slice() {
+            [only] => return only.address.addr().to_string(),
+            [] => {
+                let wanted = selector.map_or_else(
+                    || "IPv4 address for other machines".to_owned(),
+                    |it| format!("address for {it:?}"),
+                );
+                let message = format!("this machine has no {wanted}, only [{}]", list(&Vec::from_iter(&all)));
+                self.refuse(
+                    "interface",
+                    &message,
+                    "connect the network, or set `interface` to a subnet with one of these",
+                );
+                self.lacks_address = true;
+            }
+            several @ [first, ..] => {
+                let message = format!("this machine has several addresses: {}", list(several));
+                let help = format!(
+                    "select an interface or a subnet in [node], such as interface = \"{}\"",
+                    first.address.trunc()
+                );
+                self.refuse("interface", &message, &help);
+            }
+        }
+        UNKNOWN_HOST.to_owned()
+    }
+
+    fn add_port(&mut self, addresses: &mut Value, port: u16) {
+        for address in addresses.as_array_mut().into_iter().flatten() {
+            match address.as_str().filter(|it| address_error(it).is_none()).map(host_and_port) {
+                Some((host, None)) => *address = with_port(host, port).into(),
+                Some((_, Some(other))) if other != port => {
+                    self.refuse("port", "differs from a port in `addresses`", "remove one of them");
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A path is requested at the announced address. So an application that listens only on loopback is not `up`.
+    fn complete_check(&mut self, node: &mut Map<String, Value>) {
+        let address = addresses(node).find(|it| host_and_port(it).1.is_some()).map(str::to_owned);
+        let is_valid =
+            node.get("addresses").and_then(Value::as_array).map_or(0, Vec::len) == addresses(node).count();
+        if let Some(Value::String(path)) = node.get_mut("check").and_then(|check| check.get_mut("http"))
+            && path.starts_with('/')
+        {
+            if address.is_none() && is_valid {
+                self.refuse(
+                    "check.http",
+                    "is a path, but the node has no port",
+                    "set `port` in [node], or write a URL",
+                );
+            }
+            *path = format!("http://{}{path}", address.as_deref().unwrap_or(UNKNOWN_HOST));
+        }
+    }
+
+    fn refuse(&mut self, path: &str, message: &str, help: &str) {
+        self.errors.push(ConfigError::new(path, message).with_help(help));
+    }
+}
+
+/// Returns the valid entries of `addresses`.
+fn addresses(node: &Map<String, Value>) -> impl Iterator<Item = &str> {
+    let entries = node.get("addresses").and_then(Value::as_array).into_iter().flatten();
+    entries.filter_map(Value::as_str).filter(|address| address_error(address).is_none())
+}

@@ -1,0 +1,20 @@
+//! Instances by service.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use cluster_core::Member;
+
+use crate::config::SERVICE_ATTRIBUTE;
+
+/// Groups the members by their attribute `service`. As in DNS, the case of a name does not matter.
+pub(crate) fn by_service<'a>(
+    members: impl IntoIterator<Item = &'a Arc<Member>>,
+) -> BTreeMap<String, Vec<&'a Member>> {
+    let mut services = BTreeMap::<_, Vec<&Member>>::new();
+    for member in members {
+        if let Some(name) = member.attributes.get(SERVICE_ATTRIBUTE) {
+            services.entry(name.to_ascii_lowercase()).or_default().push(member);
+        }
+    }
+    services
+}

@@ -1,0 +1,45 @@
+//! Recognises the plugin files that were installed with the program. A name or a flag proves nothing, so a list of
+//! hashes decides.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+use crate::inspect::{ContentHash, InspectedPlugin, inspect_and_hash};
+
+#[derive(Debug, Default)]
+pub(crate) struct ShippedList {
+    /// File in the format of `sha256sum`.
+    path: Option<PathBuf>,
+    /// Results so far. Only the files in use are hashed.
+    verified: Mutex<BTreeMap<PathBuf, Option<InspectedPlugin>>>,
+}
+
+impl ShippedList {
+    pub(crate) fn new(path: Option<&Path>) -> Self {
+        Self { path: path.map(Path::to_owned), verified: Mutex::default() }
+    }
+
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
+    /// Returns a listed plugin with its hash, so that no other content is loaded in its place.
+    pub(crate) fn verify(&self, plugin: &InspectedPlugin) -> Option<InspectedPlugin> {
+        let verify = || {
+            let list = fs::read_to_string(self.path()?).ok()?;
+            let hashed = match plugin.content {
+                Some(_) => plugin.clone(),
+                None => inspect_and_hash(&plugin.path).ok().filter(|it| it.handshake == plugin.handshake)?,
+            };
+            let mut hashes =
+                list.lines().filter_map(|line| line.split(' ').next()?.parse::<ContentHash>().ok());
+            hashes.any(|hash| Some(hash) == hashed.content).then_some(hashed)
+        };
+        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        verified.entry(plugin.path.clone()).or_insert_with(verify).clone()
+    }
+}

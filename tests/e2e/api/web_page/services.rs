@@ -1,0 +1,37 @@
+//! The web page of a large cluster in which one small service has failed.
+
+use serde_json::json;
+use test_support::write_file;
+
+use super::WebHost;
+use crate::harness::{
+    browser::Browser,
+    host::{BASIC, Plugins, private_directory},
+    lab,
+};
+
+#[test]
+#[ignore = "make test-long"]
+fn the_page_names_a_service_without_a_working_instance_and_shows_versions() {
+    lab::run(0, |_| {
+        let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
+        let mut config =
+            "failure_detector.secret = 's'\nnode = { service = 'api', interface = 'lo' }\n".to_owned();
+        // No daemon answers for `billing`.
+        for (service, count, is_watched) in [("web", 295, false), ("billing", 4, true)] {
+            let node = |it| json!({ "name": format!("{service}{it}@127.0.0.2"), "attributes": { "service": service } });
+            let file = directory.path().join(service);
+            write_file(&file, &json!(Vec::from_iter((0..count).map(node))).to_string());
+            config = format!(
+                "{config}[topologies.{service}]\nstrategy = 'file'\nconfig.path = {file:?}\nfailure_detector = {is_watched}\n"
+            );
+        }
+        let (web_host, browser) = (WebHost::start(&plugins, config), Browser::start());
+        browser.open(&web_host.address());
+        browser.wait_text("#summary", "No instance of billing is up · 4 of 300");
+        browser.wait_text("#services li", "billing 0 of 4 up");
+        browser.press("t");
+        browser.wait_text("#rows .row", env!("CARGO_PKG_VERSION"));
+        browser.save_screenshot("services");
+    });
+}

@@ -1,0 +1,216 @@
+//! One file and one secret for all machines, and the ordinary errors in such a file.
+
+use std::{fs, io::Write as _, net::SocketAddr, process::Command};
+
+use test_support::server::{Reply, Server};
+
+use crate::harness::{
+    host::{
+        BASIC, EPMD, GOSSIP, Host, Launch, Plugins, cluster_host, list_shipped, outcome, private_directory,
+    },
+    lab,
+    recipe::{self, SECRET},
+    tools::make,
+};
+
+/// Returns the file of the guide, with a fixed secret.
+fn short_file() -> String {
+    recipe::blocks("../guides/services.md", "toml").remove(0)
+}
+
+/// Returns the exit code and the lines of `check`.
+fn check(config: &str, plugins: &Plugins) -> (Option<i32>, String) {
+    let directory = private_directory();
+    let file = directory.path().join("cluster.toml");
+    fs::write(&file, config).unwrap();
+    let arguments =
+        ["check", "--config", file.to_str().unwrap(), "--plugins", plugins.path().to_str().unwrap()];
+    let (code, out, warnings) = outcome(&cluster_host(&arguments));
+    (code, if code == Some(0) { warnings } else { out })
+}
+
+#[test]
+#[ignore = "needs root, make, ip, curl, python3"]
+fn as_root_one_file_runs_two_services_on_three_machines_without_privileges() {
+    let prefix = private_directory();
+    make(&["install", "PLUGINS=gossip", &format!("PREFIX={}", prefix.path().display())]);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/three_machines.sh");
+    let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+    recipe::output(Command::new("unshare").args(namespaces).args(["bash", script]).arg(prefix.path()));
+}
+
+#[test]
+fn each_ordinary_error_gets_one_line_with_its_fix() {
+    const ADDRESS: &str = "10.0.0.5:8080";
+    let plugins = Plugins::with(&[GOSSIP, EPMD]);
+    let valid = short_file().replace("port = 8080", &format!("addresses = [\"{ADDRESS}\"]"));
+    assert_eq!(check(&valid, &plugins), (Some(0), String::new()));
+    let unnamed = valid.replace("service = ", "name = ");
+    let changed = |old, new| valid.replace(old, new);
+    for (config, code, fix) in [
+        (changed(ADDRESS, "0.0.0.0:8080"), 1, "replace `addresses` with `port`"),
+        (changed(ADDRESS, "[::]:8080"), 1, "replace `addresses` with `port`"),
+        (changed(ADDRESS, ":8080"), 1, "replace `addresses` with `port`"),
+        (changed(ADDRESS, "http://10.0.0.5:8080"), 1, "is a URL"),
+        (changed(ADDRESS, "10.0.0.5:80800"), 1, "write ip:port"),
+        (changed(ADDRESS, "8080"), 1, "write ip:port"),
+        (changed(ADDRESS, "10.0.0.5"), 1, "set `port` in [node]"),
+        (changed(ADDRESS, "localhost:8080"), 0, "other machines, which cannot reach it"),
+        (changed(SECRET, "$SECRET"), 1, "{ env = "),
+        (changed(SECRET, "/etc/passwd"), 1, "{ file = "),
+        (changed(SECRET, "a long random string"), 1, "cluster-host keygen"),
+        (changed(SECRET, "x"), 0, "fewer than 16 bytes"),
+        (changed("{ unicast", "{ secret = \"$SECRET\", unicast"), 1, "{ env = "),
+        (changed("authenticated_gossip", "gossip"), 0, "use `authenticated_gossip`"),
+        (changed("authenticated_gossip", "consul"), 1, "docs/strategies/consul.md"),
+        (changed("authenticated_gossip", "static"), 1, "the strategy `epmd`"),
+        (changed("authenticated_gossip", "ec2"), 1, "the plugin strategy-ec2"),
+        (changed("\"web\"", "\"web.shop\""), 1, "is not a name for DNS"),
+        (format!("{unnamed}connect = \"none\""), 0, "set `service` in [node]"),
+        (unnamed, 0, "connect = \"none\""),
+    ] {
+        let (actual, text) = check(&config, &plugins);
+        assert!(actual == Some(code) && text.lines().count() == 1 && text.contains(fix), "{config}\n{text}");
+    }
+}
+
+#[test]
+fn the_log_names_a_loopback_address_with_any_strategy() {
+    let plugins = Plugins::with(&[EPMD]);
+    let config = r#"
+        node = { name = "web@10.0.0.5", service = "web", addresses = ["127.0.0.1:8080"] }
+        topologies.list = { strategy = "epmd", config.hosts = ["web@10.0.0.6"] }"#;
+    let host =
+        Host::start(Launch { config: config.into(), plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_for("the warning", || {
+        host.log().contains("other machines cannot reach the address").then_some(())
+    });
+}
+
+/// The changed file has the name, the version and the flags of the shipped one.
+#[test]
+fn only_the_shipped_gossip_plugin_receives_the_secret() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    fs::File::options()
+        .append(true)
+        .open(plugins.path().join(GOSSIP))
+        .unwrap()
+        .write_all(b"changed")
+        .unwrap();
+    let config = short_file().replace("port = 8080", "addresses = [\"10.0.0.5:8080\"]");
+    let (code, text) = check(&config, &plugins);
+    assert!(code == Some(1) && text.contains("does not receive the secret of the cluster"), "{text}");
+    let with_own = config.replace("{ unicast", "{ secret = \"a secret for this plugin\", unicast");
+    assert_eq!(check(&with_own, &plugins), (Some(0), String::new()));
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn another_plugin_cannot_read_the_file_of_the_secret() {
+    lab::run(0, |_| {
+        list_shipped();
+        let plugins = Plugins::with(&[BASIC]);
+        fs::File::options()
+            .append(true)
+            .open(plugins.path().join(BASIC))
+            .unwrap()
+            .write_all(b"changed")
+            .unwrap();
+        lab::tool("mount", &["-t", "tmpfs", "tmpfs", "/etc"], "");
+        fs::create_dir("/etc/cluster-host").unwrap();
+        for file in ["/etc/key", "/etc/other", "/etc/cluster-host/next"] {
+            assert!(cluster_host(&["keygen", file]).status.success());
+            assert!(!cluster_host(&["keygen", file]).status.success(), "a secret is never replaced");
+        }
+        std::os::unix::fs::symlink("/etc/key", "/etc/link").unwrap();
+        let config = r#"
+            secret = { file = "/etc/key" }
+            [topologies.files]
+            strategy = "exec"
+            config.command = ["sh", "-c", "cd /etc; for f in key link cluster-host/next other; do read x < $f && echo $${f#*/}@h; done"]
+            connect = "none"
+            failure_detector = false"#;
+        let host = Host::start(Launch {
+            config: config.into(),
+            plugins: plugins.path().into(),
+            ..Launch::default()
+        });
+        host.wait("the readable files", |view| view.members.contains_key("other@h"));
+        assert_eq!(host.topology("files")["isolation"], "process");
+        let expected = if host.log().contains("Landlock is not available") { 4 } else { 1 };
+        assert_eq!(host.topology("files")["members"], expected);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_list_replaces_the_secret_without_a_down() {
+    lab::run(2, |lab| {
+        let file = short_file().replace("check.http", "# ").replace("10.0.0.", "10.77.0.")
+            + "[failure_detector]\ntimeout = \"5s\"";
+        let with = |list: &str| file.replace(&format!("{SECRET:?}"), list);
+        let start = |machine, list| {
+            let (plugins, starter) = (lab.plugins().into(), lab.starter(machine));
+            Host::start(Launch { config: with(list), plugins, starter, ..Launch::default() })
+        };
+        let mut hosts = [1, 2].map(|machine| start(machine, "'old'"));
+        let names = ["web@10.77.0.1", "web@10.77.0.2"];
+        hosts.iter().for_each(|host| host.wait_up(&names));
+        for (host, list) in
+            ["['old', 'new']", "['new', 'old']", "'new'"].into_iter().flat_map(|it| [(0, it), (1, it)])
+        {
+            fs::write(hosts[host].config_file(), with(list)).unwrap();
+            assert!(hosts[host].cli("reload").status.success());
+        }
+        assert!(hosts[1].cli("attributes rotated=yes").status.success());
+        hosts[0].wait("the attribute", |view| view.members[names[1]]["attributes"]["rotated"] == "yes");
+        assert!(hosts[0].view().events.iter().all(|event| event["type"] != "node_down"));
+        hosts[1].terminate();
+        hosts[1] = start(2, "'new'");
+        hosts[1].wait_up(&names);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_names_the_fix() {
+    lab::run(2, |lab| {
+        for (machine, listen, reason, fix) in [
+            (1, [127, 0, 0, 1], "refused", "let it listen at 0.0.0.0:8080"),
+            (2, [0, 0, 0, 0], "404", "set `check.http` to a path that the application serves"),
+        ] {
+            let status = if machine == 1 { 200 } else { 404 };
+            let _server = lab.within(machine, || {
+                Server::at(SocketAddr::from((listen, 8080)), move |_| Reply::new(status, ""))
+            });
+            let (config, starter) = (short_file().replace("10.0.0.", "10.77.0."), lab.starter(machine));
+            let host =
+                Host::start(Launch { config, plugins: lab.plugins().into(), starter, ..Launch::default() });
+            host.wait("a failed check", |view| {
+                view.members.values().any(|it| it["reason"].to_string().contains(reason))
+            });
+            let (code, report, _) = outcome(&lab.within(machine, || host.cli("doctor")));
+            assert!(code == Some(1) && report.contains(fix), "{report}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
+    lab::run(3, |lab| {
+        let start = |machine, seeds: &str| {
+            lab.start(
+                machine,
+                &format!("multicast_if = '127.0.0.1'\nunicast = [{seeds}]"),
+                "connect = 'none'",
+            )
+        };
+        let hosts = [start(1, ""), start(2, "'10.77.0.1', '10.77.0.3'"), start(3, "'10.77.0.1'")];
+        hosts[2].wait_up(&lab.nodes([2, 3]));
+        hosts[0].wait_for("a dropped datagram", || {
+            (hosts[0].counter("lan", "datagrams_not_allowed") > 0).then_some(())
+        });
+        assert_eq!(hosts[0].topology("lan")["members"], 0);
+    });
+}
