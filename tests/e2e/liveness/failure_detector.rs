@@ -114,7 +114,11 @@ fn a_node_with_another_secret_is_not_up_and_is_explained() {
 
         // A list of secrets takes effect with a reload.
         let config = std::fs::read_to_string(second.config_file()).unwrap();
-        std::fs::write(second.config_file(), config.replace("\"other\"", "[\"s\", \"other\"]")).unwrap();
+        std::fs::write(
+            second.config_file(),
+            config.replace("\"other\"", "[\"the secret of the tests\", \"other\"]"),
+        )
+        .unwrap();
         first.wait_up(&nodes);
         assert_eq!(first.view().count("node_down"), 0);
     });

@@ -73,8 +73,8 @@ fn reports_a_cookie_file_that_is_missing_or_readable_by_all() {
     let report = setup(&site, &format!("cookie_file = {missing:?}")).diagnose();
     report.hide(&secrets, "SECRETS").check(&expect![[r#"
         fail cookie [t] cannot read the cookie file "SECRETS/missing": No such file or directory (os error 2)
-          fix: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host
-        check failed: cookie (t): cannot read the cookie file "SECRETS/missing": No such file or directory (os error 2); to fix it: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host.
+          fix: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host; without Erlang, set connect = "none"
+        check failed: cookie (t): cannot read the cookie file "SECRETS/missing": No such file or directory (os error 2); to fix it: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host; without Erlang, set connect = "none".
     "#]]);
     let open = site.write_cookie("open", COOKIE);
     fs::set_permissions(&open, fs::Permissions::from_mode(0o644)).unwrap();
