@@ -73,7 +73,7 @@ sed -n '/^# secret/,$ { /check/d; s/^# \?//p }' /tmp/empty.toml >"$config"
 sed 's/"web"/"api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
 systemctl restart cluster-host
 systemctl enable --now cluster-host@api
-application() { RUNTIME_DIRECTORY=/run/shop setpriv --reuid=nobody --regid=nogroup --groups=cluster-host -- "$@"; }
+application() { RUNTIME_DIRECTORY=/run/shop setpriv --reuid=12345 --regid=12345 --groups=cluster-host -- "$@"; }
 has_service() { application cluster-host services | grep --quiet "$1"; }
 wait_until "both services are up" has_service 'api  *up'
 application cluster-host drain --instance api
