@@ -111,11 +111,10 @@ class Site:
                     self.sockets[system].append(client := socket.socket(type=socket.SOCK_DGRAM))
                     client.settimeout(1)
                     client.connect(("127.0.0.1", port))
-        recipe = (ROOT / "docs/guides/proxies.md").read_text().split("```haproxy\n")[1].split("```")[0]
-        recipe = recipe.replace("cluster.internal", "consul").replace("mode http", "mode http\n retries 0")
+        recipe = haproxy_recipe().replace("option redispatch 1", "retries 0").replace(" check resolvers", " resolvers")
         for system, (dns_port, port) in SYSTEMS.items():
             config = recipe.replace(":8600", f":{dns_port}").replace(":8001", f":{port}")
-            self.start(0, ["haproxy", "-db", "-f", self.write(f"{system}.cfg", f"global\n maxconn 200\n{config}")])
+            self.start(0, ["haproxy", "-db", "-f", self.write(f"{system}.cfg", config)])
         self.start_applications()
 
     def write(self, name, text):
@@ -193,8 +192,8 @@ def lookup(client):
     return {machine for machine in APPLICATIONS if b"\0\4" + socket.inet_aton(address(machine)) in response}
 
 
-def succeeds(port):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=REQUEST_SECONDS_MAX)
+def succeeds(port, timeout=REQUEST_SECONDS_MAX):
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
     try:
         connection.request("GET", "/")
         return connection.getresponse().status == 200
@@ -202,6 +201,11 @@ def succeeds(port):
         return False
     finally:
         connection.close()
+
+
+def haproxy_recipe():
+    recipe = (ROOT / "docs/guides/proxies.md").read_text().split("```haproxy\n")[1].split("```")[0]
+    return "global\n maxconn 200\n" + recipe.replace("cluster.internal", "consul")
 
 
 def daemon_config(machine):

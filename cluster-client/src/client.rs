@@ -5,9 +5,11 @@ use reqwest::{Method, header::HeaderValue};
 
 use crate::{
     address::{Address, Instance, find_socket},
+    endpoints::{Endpoints, ServiceQuery},
     error::{Error, ErrorKind},
     events::Events,
     filter::MemberFilter,
+    follower::Follower,
     http::{HttpClient, Response},
     json::{Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
     update::Message,
@@ -100,6 +102,20 @@ impl Client {
         self.get(&format!("/v1/members?{}", filter.query())).await?.json()
     }
 
+    /// Returns the instances of a service that should receive requests.
+    ///
+    /// # Errors
+    /// Unknown endpoints are an error with the status 503. For other errors, see [`ErrorKind`].
+    pub async fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Error> {
+        self.get(&service.into().path(false)).await?.json()
+    }
+
+    /// Returns the endpoints of a service now, and after each change.
+    #[must_use]
+    pub fn follow(&self, service: impl Into<ServiceQuery>) -> Follower {
+        Follower::new(self.http.clone(), &service.into())
+    }
+
     /// Drains the local node of the daemon, or changes its attributes.
     ///
     /// # Errors
@@ -110,7 +126,7 @@ impl Client {
     }
 
     /// Returns the events after a cursor, and continues across restarts of the daemon. Without a cursor, the
-    /// first update is the complete member list.
+    /// first update is the complete member list. To choose the targets of requests, use [`Client::follow`].
     #[must_use]
     pub fn events(&self, since: Option<Cursor>) -> Events {
         Events::new(self.http.clone(), since.map(|cursor| cursor.to_string()))

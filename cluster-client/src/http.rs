@@ -82,7 +82,12 @@ impl HttpClient {
     ) -> Result<EventStream, Error> {
         let since = since.map(|since| format!("&since={}", encode(since))).unwrap_or_default();
         let path = format!("/v1/events?follow={follow}{since}&{}", filter.query());
-        let response = self.open(Method::GET, path.trim_end_matches('&'), None).await?;
+        self.open_stream(path.trim_end_matches('&')).await
+    }
+
+    /// Opens a stream of server-sent events.
+    pub(crate) async fn open_stream(&self, path: &str) -> Result<EventStream, Error> {
+        let response = self.open(Method::GET, path, None).await?;
         Ok(EventStream { address: self.address.clone(), events: SseStream::new(response.into()) })
     }
 
@@ -240,7 +245,7 @@ pub(crate) fn lost(address: &Address) -> Error {
     Error::new(ErrorKind::Disconnected, format!("lost the connection to cluster-host at {address}"))
 }
 
-fn rejected(status: StatusCode, body: &[u8]) -> Error {
+pub(crate) fn rejected(status: StatusCode, body: &[u8]) -> Error {
     let code = status.as_u16();
     let Ok(problem) = serde_json::from_slice::<Problem>(body) else {
         let kind = ErrorKind::Rejected { status: code, problem: String::new() };

@@ -2,21 +2,29 @@
 
 mod address;
 mod client;
+#[cfg(feature = "tower")]
+mod discover;
+mod endpoints;
 mod error;
 mod events;
 mod filter;
+mod follower;
 mod http;
 mod json;
 mod platform;
 mod update;
 mod url;
 
+#[cfg(feature = "tower")]
+pub use self::discover::discover;
 pub use self::{
     address::{Address, AddressError, Instance, SERVICE_DIRECTORY, default_socket},
     client::Client,
+    endpoints::{Endpoint, Endpoints, ServiceQuery},
     error::{Error, ErrorKind},
     events::Events,
     filter::{FilterError, MemberFilter},
+    follower::Follower,
     http::Response,
     json::{
         Daemon, DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members,

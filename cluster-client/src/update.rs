@@ -1,8 +1,6 @@
 //! Updates of the member list.
 
-use std::sync::Arc;
-
-use cluster_core::{Event, Snapshot};
+use cluster_core::Event;
 
 use crate::{error::Error, json::Resync};
 
@@ -39,19 +37,5 @@ impl Message {
             serde_json::from_slice(data).map(Update::Event)
         };
         update.map_err(Error::unexpected_response)
-    }
-}
-
-impl Update {
-    /// Applies the update to a local copy of the members.
-    pub fn apply_to(&self, snapshot: &mut Snapshot) {
-        match self {
-            Self::Event(event) => snapshot.apply(event),
-            Self::Resync(resync) => {
-                (snapshot.revision, snapshot.is_isolated) = (resync.revision, resync.isolated);
-                snapshot.members =
-                    resync.members.iter().map(|member| (member.name.clone(), Arc::clone(member))).collect();
-            }
-        }
     }
 }

@@ -76,7 +76,7 @@ pub use self::{
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
-    member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
+    member::{ConnectionState, Member, MemberState, MemberTopology, Origins, SavedEvidence},
     membership::Membership,
     observation::{Liveness, Observation},
     obstacle::Obstacle,

@@ -1,6 +1,6 @@
 //! Members of the cluster.
 
-use std::{fmt, sync::Arc, time::SystemTime};
+use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::SystemTime};
 
 use crate::{
     attributes::Attributes,
@@ -72,6 +72,26 @@ pub struct SavedEvidence {
     /// the attributes that the next start drops.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub ended: Option<Arc<[String]>>,
+    /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub unreachable_hosts: Arc<[IpAddr]>,
+    /// Present if the addresses and attributes have several origins.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub origins: Option<Arc<Origins>>,
+}
+
+/// The parts of a member that come from the lists of its topologies, and those that come from the node itself.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Origins {
+    /// Addresses in each list that does not have all addresses of the member.
+    pub listed_addresses: BTreeMap<TopologyName, Vec<String>>,
+    /// Addresses that the node announces.
+    pub own_addresses: Vec<String>,
+    /// Keys of the attributes that no list has.
+    pub own_attributes: Vec<String>,
 }
 
 /// A topology that reports a member, and the connection there.
@@ -149,6 +169,11 @@ impl Member {
         self.reason.as_ref()?.code()
     }
 
+    /// Returns the addresses. A member without any has the host in its name.
+    pub fn addresses_or_host(&self) -> impl Iterator<Item = &str> {
+        self.addresses.iter().map(String::as_str).chain(self.addresses.is_empty().then(|| self.name.host()))
+    }
+
     /// Whether a topology of the member has a connector.
     pub(crate) fn has_connector(&self) -> bool {
         self.topologies.iter().any(|report| report.connection != ConnectionState::None)
@@ -183,6 +208,9 @@ impl Member {
         }
         if self.attributes == old.attributes {
             self.attributes = old.attributes.clone();
+        }
+        if self.evidence.origins == old.evidence.origins {
+            self.evidence.origins.clone_from(&old.evidence.origins);
         }
         if self.topologies == old.topologies {
             self.topologies = Arc::clone(&old.topologies);

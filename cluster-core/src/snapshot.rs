@@ -1,6 +1,6 @@
 //! Snapshot: the members and the topologies at one revision.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use imbl::{OrdMap, OrdSet};
 
@@ -31,6 +31,10 @@ pub struct Snapshot {
     /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
     /// cut off, so the state `down` of the others may be false. A last survivor looks the same.
     pub is_isolated: bool,
+    /// Start of the last isolation. It stays when the isolation ends. Events do not contain it.
+    pub isolated_at: Option<SystemTime>,
+    /// Members that answer again, and are `down` only because of flap damping. A change of this set causes no event.
+    pub recovering: OrdSet<NodeName>,
 }
 
 impl Snapshot {

@@ -34,6 +34,7 @@ pub mod config;
 mod controller;
 #[cfg(feature = "dns")]
 mod dns;
+mod endpoints;
 mod hooks;
 mod host;
 mod io;
@@ -42,7 +43,9 @@ mod platform;
 pub mod state;
 mod status;
 
-pub use cluster_client::{Forgotten, Hook, NodeUpdate, Preview, Topology, UpdatedNode};
+pub use cluster_client::{
+    Endpoint, Endpoints, Forgotten, Hook, NodeUpdate, Preview, ServiceQuery, Topology, UpdatedNode,
+};
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{PluginRegistry, connectors};
@@ -53,7 +56,7 @@ pub use dns::fuzz::query as fuzz_dns_query;
 pub use hooks::HookChanges;
 pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
-pub use status::{Counters, NotReady, PluginUse, Ready};
+pub use status::{Counters, NotReady, PluginUse, Ready, Unknown};
 
 /// Pages of the guide whose Rust examples are compiled and run as tests.
 #[cfg(doctest)]

@@ -7,7 +7,7 @@ SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
 SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
 SMOKE_ELIXIR := test/cluster_host_test.exs
 # The same for `make test-real`.
-REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_
+REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
 # `make test-long` runs all other tests, so each test is in a set.
 NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) as_root_ soak_ sim_ reliability::
 
@@ -18,7 +18,7 @@ export PROPTEST_RNG_SEED ?= 1
 # By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
 export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
-REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx))
+REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx caddy python))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
@@ -135,6 +135,8 @@ test-servers: RUST_TEST_THREADS = 4
 test-servers: debug setup-real
 	$(CARGO) fetch --locked
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
+	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py --test \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: test-elixir-real
 test-elixir-real: export MIX_COMPILE_OPTIONS = --warnings-as-errors

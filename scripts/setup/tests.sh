@@ -92,8 +92,11 @@ all)
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
     conda_environment nginx nginx=1.31.1
-    # conda-forge has neither of these.
-    { has haproxy && has dnsmasq; } || unpack haproxy dnsmasq-base
+    conda_environment caddy caddy=2.11.2
+    # conda-forge has none of these.
+    { has haproxy && has dnsmasq && has unbound; } || unpack haproxy dnsmasq-base unbound
+    conda_environment python python=3.12 pip
+    "${tools%/*}/real/python/bin/pip" install --quiet --root-user-action=ignore openapi-python-client==0.29.1
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
     conda_environment postgres postgresql=18.6
     ;;

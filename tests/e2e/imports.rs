@@ -10,7 +10,7 @@ use std::{
 };
 
 /// Modules of `cluster-host`, from the highest layer to the lowest.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
     "cli",
     "host",
     "api",
@@ -18,6 +18,7 @@ const LAYERS: [&str; 13] = [
     "controller",
     "hooks",
     "state",
+    "endpoints",
     "status",
     "config",
     "net",

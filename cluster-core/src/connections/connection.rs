@@ -229,8 +229,7 @@ impl Connection {
         if wanted != Wanted::No {
             self.ownership = Ownership::Managed;
         }
-        // A description without addresses does not mean that the node has moved.
-        if !addresses.is_empty() && self.addresses != addresses {
+        if self.addresses != addresses {
             self.addresses = addresses;
         }
         self.resume(|_| true);
@@ -441,7 +440,7 @@ impl Connection {
         matches!(self.state, State::Unknown { is_restored: true, .. })
     }
 
-    pub(super) fn addresses(&self) -> &[String] {
+    pub(crate) fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
@@ -518,7 +517,8 @@ impl Connection {
 
     /// Whether the last attempt used an address that the node no longer has.
     fn has_moved(&self) -> bool {
-        let is_old = |address| !self.addresses.contains(address);
+        // A description without addresses does not mean that the node has moved.
+        let is_old = |address| !self.addresses.is_empty() && !self.addresses.contains(address);
         self.dialled.as_ref().is_some_and(|dialled| dialled.iter().any(is_old))
     }
 

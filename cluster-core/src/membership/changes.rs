@@ -1,6 +1,6 @@
 //! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
 
-use std::{cmp::Reverse, sync::Arc, time::Duration};
+use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
 use imbl::OrdSet;
 
@@ -23,7 +23,7 @@ use crate::{
     time::Now,
 };
 
-/// Time in which the failure detector of a daemon that is cut off reports all members.
+/// Time in which the failure detector reports the members that one fault has cut off.
 const SIMULTANEOUS_MAX: Duration = Duration::from_secs(1);
 
 /// Context of an event: the node, and why and when it changed.
@@ -40,30 +40,40 @@ impl Membership {
         self.update_with(Change { node, cause, now }, recovery, None);
     }
 
-    /// Does the same for a result of the failure detector.
-    pub(super) fn observe(&mut self, node: &NodeName, observation: Observation, now: Now) {
-        let was_isolated = self.overview.isolation.is_isolated();
+    /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
+    pub fn handle_observation(&mut self, node: &NodeName, observation: Observation, now: Now) {
+        self.detect_freeze(now);
+        let is_loss = observation.liveness() == Liveness::Unreachable;
         self.update_with(Change { node, cause: &Cause::default(), now }, Recovery::None, Some(observation));
-        if !was_isolated && self.overview.isolation.is_isolated() {
-            self.end_damping_of_isolation(now);
+        if is_loss {
+            self.end_damping_of_common_loss(now);
         }
+        self.finish(now);
     }
 
-    /// Rule 9. If the daemon loses its last members together, the fault is its own. Otherwise, a new member would end
-    /// the next isolation alone, while all others wait.
-    fn end_damping_of_isolation(&mut self, now: Now) {
+    /// Sets the [`unreachable_hosts`](crate::SavedEvidence::unreachable_hosts) of a member. They change no state.
+    /// Returns whether they differ from the previous ones.
+    pub fn set_unreachable_hosts(&mut self, node: &NodeName, hosts: &[IpAddr], now: Now) -> bool {
+        let Some(record) = self.records.get_mut(node).filter(|it| *it.unreachable_hosts != *hosts) else {
+            return false;
+        };
+        record.unreachable_hosts = hosts.into();
+        self.refresh(node, &Cause::default(), now);
+        true
+    }
+
+    /// Rule 9. If several machines are lost together, or the last members, the fault is not theirs.
+    fn end_damping_of_common_loss(&mut self, now: Now) {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
-        let lost = self.records.iter().filter(|(_, record)| record.is_lost_since(since));
-        let lost = Vec::from_iter(lost.map(|(name, _)| name.clone()));
-        // The loss of a single member, as in a cluster of two, may be the fault of that member.
-        if lost.len() < 2 {
+        let lost = Vec::from_iter(self.records.iter_mut().filter(|(_, record)| record.is_lost_since(since)));
+        let Some(((first, _), others)) = lost.split_first() else { return };
+        let is_isolated = self.overview.isolation.is_isolated();
+        if !others.iter().any(|(name, _)| is_isolated || name.host() != first.host()) {
             return;
         }
-        for name in &lost {
-            if let Some(record) = self.records.get_mut(name) {
-                record.end_damping();
-            }
-            self.update(name, Recovery::None, &Cause::default(), now);
+        let damped = lost.into_iter().filter_map(|(name, record)| record.end_damping().then(|| name.clone()));
+        for name in Vec::from_iter(damped) {
+            self.update(&name, Recovery::None, &Cause::default(), now);
         }
     }
 
@@ -184,11 +194,13 @@ impl Membership {
         let is_unwatched = known.is_some_and(|(it, decision)| {
             matches!(it.probe, Probe::Unanswered | Probe::Lapsed) && decision.state == MemberState::Up
         });
+        let is_recovering = evidence.as_ref().is_some_and(is_recovering);
+        set(&mut self.overview.recovering, node, is_recovering);
         set(&mut self.overview.unmonitored, node, is_unmonitored);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
         let has_expired = cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired);
-        self.overview.isolation.set(node, decision.as_ref().and_then(|it| it.contact), has_expired);
+        self.overview.isolation.set(node, decision.as_ref().and_then(|it| it.contact), has_expired, now.wall);
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
         let mut is_removed = false;
         for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {
@@ -274,6 +286,13 @@ impl Membership {
             at: now.wall,
         });
     }
+}
+
+/// Whether a member would be up without flap damping.
+fn is_recovering(evidence: &Evidence<'_>) -> bool {
+    evidence.probe == Probe::Alive { is_damped: true }
+        && decide(&Evidence { probe: Probe::Alive { is_damped: false }, ..evidence.clone() }).state
+            == MemberState::Up
 }
 
 /// Whether the record gives a reason to expect that an attempt to connect fails.

@@ -6,6 +6,7 @@ use super::{
     Membership,
     decision::{Decision, SourceDecision, terminating},
     evidence::{Claim, ConnectionEvidence, Evidence, Probe, Service, Source},
+    origins,
     record::Record,
 };
 use crate::{
@@ -110,6 +111,11 @@ impl Membership {
         };
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.conclusion = decision.conclusion;
+        member.evidence.unreachable_hosts =
+            record.map(|it| Arc::clone(&it.unreachable_hosts)).unwrap_or_default();
+        let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat());
+        let lists = lists.map(|(topology, reported)| (&topology.spec().name, reported.node()));
+        member.evidence.origins = origins::save(&member, lists, description);
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
             // The connection decides, so the readiness must cause no event.
             member.evidence.readiness = Readiness::Ready;

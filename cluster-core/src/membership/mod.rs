@@ -23,6 +23,7 @@ mod decision;
 mod evidence;
 mod explain;
 mod members;
+mod origins;
 mod overview;
 mod record;
 mod restore;
@@ -52,12 +53,11 @@ pub use crate::{
 use crate::{
     connections::{ConnectionChange, Connector, Recovery},
     discovery::{NodeChange, Topology},
-    event::Event,
+    event::{Event, EventKind},
     health::Health,
     member::Member,
     name::{NodeName, TopologyName},
     node::Node,
-    observation::Observation,
     queue::Queue,
     reason::{Reason, ReasonCode},
     snapshot::Snapshot,
@@ -367,13 +367,6 @@ impl Membership {
         result
     }
 
-    /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
-    pub fn handle_observation(&mut self, name: &NodeName, observation: Observation, now: Now) {
-        self.detect_freeze(now);
-        self.observe(name, observation, now);
-        self.finish(now);
-    }
-
     /// Removes a node that its strategies do not report any more. Returns the topologies that had the node. A
     /// topology whose strategy still reports the node keeps it.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
@@ -517,7 +510,7 @@ impl Membership {
     }
 
     /// Returns the members whose flap damping has run out, and removes them. Each may have died since its last answer,
-    /// so it stays down until the next [`Observation::Alive`]. The failure detector has to ping it for that.
+    /// so it stays down until the next [`Alive`](crate::Observation::Alive). The failure detector has to ping it for that.
     #[must_use]
     pub fn take_confirmations(&mut self) -> Vec<NodeName> {
         std::mem::take(&mut self.confirmations)
@@ -526,6 +519,12 @@ impl Membership {
     /// Returns the new events, in order and with consecutive revisions, and removes them.
     #[must_use]
     pub fn take_events(&mut self) -> Vec<Event> {
+        if self.overview.isolation.is_isolated() {
+            // A subscriber that acts on each event must not remove all members except the last one.
+            let last_losses =
+                self.events.iter_mut().rev().take_while(|event| event.kind != EventKind::NodeUp);
+            last_losses.for_each(|event| event.is_isolated = true);
+        }
         std::mem::take(&mut self.events)
     }
 
@@ -539,6 +538,8 @@ impl Membership {
             unconfirmed: self.overview.unconfirmed.clone(),
             unwatched: self.overview.unwatched.clone(),
             is_isolated: self.overview.isolation.is_isolated(),
+            isolated_at: self.overview.isolation.began,
+            recovering: self.overview.recovering.clone(),
         }
     }
 

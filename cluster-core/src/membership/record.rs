@@ -1,7 +1,11 @@
 //! The part of the evidence that belongs to no topology: the results of the failure detector, and the newest
 //! description of the node by itself.
 
-use std::time::{Duration, Instant};
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use super::{damping::Damping, evidence::Probe};
 use crate::{
@@ -32,6 +36,8 @@ pub(super) struct Record {
     saved_until: Option<Instant>,
     /// Whether the heartbeats are ignored until then, because they come from an earlier start, or from a third node.
     ignores_heartbeats: bool,
+    /// See [`SavedEvidence::unreachable_hosts`](crate::SavedEvidence::unreachable_hosts).
+    pub(super) unreachable_hosts: Arc<[IpAddr]>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -60,6 +66,7 @@ impl Record {
         };
         let saved_until = saved.is_up().then(|| later(now.instant, SAVED_START_MAX));
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
+        record.unreachable_hosts.clone_from(&saved.evidence.unreachable_hosts);
         if codes.any(|code| code == ReasonCode::Unanswered) {
             record.handle_unanswered();
         }
@@ -177,14 +184,14 @@ impl Record {
         matches!(self.last, LastResult::Dead { conclusion: Liveness::Unreachable, since } if since.instant >= time)
     }
 
-    /// Forgets the losses of the member.
-    pub(super) fn end_damping(&mut self) {
-        self.damping = Damping::default();
+    /// Forgets the losses of the member. Returns whether it was damped.
+    pub(super) fn end_damping(&mut self) -> bool {
+        std::mem::take(&mut self.damping).is_damped()
     }
 
     /// Forgets the results of the failure detector, because it no longer watches the member.
     pub(super) fn unwatch(&mut self) {
-        (self.answer, self.last, self.damping) = Default::default();
+        (self.answer, self.last, self.damping, self.unreachable_hosts) = Default::default();
     }
 
     /// Forgets a description that neither heartbeats nor answers have carried, or can still carry.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Membership, cause::Cause, record::Record};
+use super::{Membership, cause::Cause, origins, record::Record};
 use crate::{
     connections::Recovery,
     member::{Member, MemberTopology},
@@ -34,7 +34,7 @@ impl Membership {
         let members: Vec<Arc<Member>> = self.members.values().cloned().collect();
         for member in &members {
             if member.is_self && awaits_local && self.local.is_none() {
-                self.local = Some(node(member));
+                self.local = Some(origins::described(member, false));
             }
             if member.is_self || self.local_name() == Some(&member.name) {
                 continue;
@@ -54,15 +54,26 @@ impl Membership {
     }
 
     fn restore_evidence(&mut self, member: &Member, now: Now) {
+        let mut is_listed = true;
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-            topology.restore(node(member).with_readiness(report.readiness), report.since, report.silent, now);
+            let node = if topology.spec().has_heartbeats {
+                is_listed = false;
+                origins::described(member, false)
+            } else {
+                origins::listed(member, &report.name)
+            };
+            topology.restore(node.with_readiness(report.readiness), report.since, report.silent, now);
             if let Some(connector) = topology.spec().connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
             }
         }
         let saved = &member.evidence;
-        let description = saved.failure.as_deref().into_iter().fold(node(member), Node::with_failure);
+        let description = saved
+            .failure
+            .as_deref()
+            .into_iter()
+            .fold(origins::described(member, is_listed), Node::with_failure);
         let record = Record::restore(member, description.with_readiness(saved.readiness), now);
         self.records.insert(member.name.clone(), record);
     }
@@ -77,13 +88,4 @@ impl Membership {
             _ => Cause::default(),
         }
     }
-}
-
-/// Returns a node with the addresses, the attributes and the incarnation of a member.
-fn node(member: &Member) -> Node {
-    let node = member.addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
-    member
-        .incarnation
-        .into_iter()
-        .fold(node.with_attributes(member.attributes.iter()), Node::with_incarnation)
 }

@@ -9,6 +9,7 @@ mod keeping;
 mod local;
 mod random;
 mod reports;
+mod restarts;
 mod retry;
 mod rules;
 mod scenario;

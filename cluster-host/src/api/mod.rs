@@ -14,6 +14,7 @@ mod auth;
 mod backend;
 mod connections;
 mod counters;
+mod endpoint_stream;
 mod member_list;
 #[cfg(feature = "metrics")]
 pub mod metrics;

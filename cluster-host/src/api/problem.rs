@@ -8,6 +8,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
+use crate::status::Unknown;
+
 /// Beginning of the `type` of each problem. The name of its [`ProblemKind`] follows.
 const TYPE_PREFIX: &str = "urn:problem-type:cluster-host:";
 
@@ -75,24 +77,36 @@ impl Problem {
         Self { help: Some(help), ..self }
     }
 
-    /// Creates the response to a request for this path.
-    pub(super) fn respond(&self, path: Option<&str>) -> Response {
+    /// Returns the problem of a request for this path.
+    pub(super) fn json(&self, path: Option<&str>) -> cluster_client::Problem {
         let status = self.kind.status();
-        let problem = cluster_client::Problem {
+        cluster_client::Problem {
             kind: [TYPE_PREFIX, self.kind.as_str()].concat(),
             title: status.canonical_reason().unwrap_or("Error").to_owned(),
             status: status.as_u16(),
             detail: self.detail.clone(),
             help: self.help.map(str::to_owned),
             instance: path.map(str::to_owned),
-        };
-        let body = serde_json::to_vec(&problem).unwrap_or_default();
+        }
+    }
+
+    /// Creates the response to a request for this path.
+    pub(super) fn respond(&self, path: Option<&str>) -> Response {
+        let status = self.kind.status();
+        let body = serde_json::to_vec(&self.json(path)).unwrap_or_default();
         let content_type = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(CONTENT_TYPE, content_type)], body).into_response();
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
+    }
+}
+
+impl From<Unknown> for Problem {
+    fn from(unknown: Unknown) -> Self {
+        Self::of(ProblemKind::MembersUnknown, format!("the members are unknown: {unknown}"))
+            .with_help("keep the last list; `cluster-host doctor` finds the cause")
     }
 }
 

@@ -1,6 +1,9 @@
 //! Handlers of the paths below `/v1`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use axum::{
     Router,
@@ -11,15 +14,16 @@ use axum::{
     response::Response,
     routing::{MethodRouter, get, patch, post},
 };
-use cluster_client::{Hooks, MemberFilter, Topologies};
+use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
 use cluster_core::{Cursor, NodeName, Snapshot, TopologyName};
 use serde::{Deserialize, de::DeserializeOwned};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
     backend::{Backend, BoxFuture},
     connections::Shutdown,
     counters::ApiCounters,
+    endpoint_stream,
     member_list::MemberList,
     problem::{Problem, ProblemKind, bad_request, method_not_allowed},
     prometheus_sd::TargetsQuery,
@@ -31,6 +35,7 @@ use super::{
 use crate::{
     clock,
     controller::{ReloadError, UpdateError},
+    endpoints,
     status::{Unknown, plugin_list},
 };
 
@@ -54,11 +59,12 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 12] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 13] {
     [
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
         ("/v1/members/{name}/forget", post(forget)),
+        ("/v1/endpoints/{service}", get(service_endpoints)),
         ("/v1/node", patch(update_node)),
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
@@ -167,9 +173,7 @@ fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), 
 }
 
 fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
-    let Some(unknown) = Unknown::of_filter(snapshot, filter, clock::now().wall) else { return Ok(()) };
-    let problem = Problem::of(ProblemKind::MembersUnknown, format!("the members are unknown: {unknown}"));
-    Err(problem.with_help("keep the last list; `cluster-host doctor` finds the cause"))
+    Unknown::of_filter(snapshot, filter, clock::now().wall).map_or(Ok(()), |unknown| Err(unknown.into()))
 }
 
 impl MembersFormat {
@@ -333,9 +337,7 @@ async fn events(
     let since = last_event.filter(|id| !id.is_empty()).or(since);
     let since = since.map(|text| Cursor::parse(text, log.epoch())).transpose();
     let since = since.map_err(|error| bad_request(error.to_string()))?;
-    let permit = Arc::clone(&state.subscribers).try_acquire_owned().map_err(|_full| {
-        Problem::of(ProblemKind::TooManySubscribers, "too many subscribers").with_help("try again later")
-    })?;
+    let permit = subscriber_permit(&state)?;
     let revision = since.map_or(u64::MAX, |since| since.revision).min(log.revision());
     let subscriber = state.backend.api_counters().subscribe(revision, permit);
     let end = if follow {
@@ -348,6 +350,41 @@ async fn events(
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
     Ok(respond("text/event-stream", stream.into_body()))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EndpointsQuery {
+    tag: Option<String>,
+    #[serde(default)]
+    follow: bool,
+}
+
+async fn service_endpoints(
+    State(state): State<Arc<AppState>>,
+    service: Result<Path<String>, PathRejection>,
+    Parameters(EndpointsQuery { tag, follow }): Parameters<EndpointsQuery>,
+) -> Result<Response, Problem> {
+    let Path(service) = service.map_err(|error| bad_request(error.body_text()))?;
+    if let Some(tag) = tag.as_ref().filter(|tag| tag.is_empty() || tag.contains(',')) {
+        return Err(bad_request(format!("tag {tag:?} is not valid; write one tag, such as primary")));
+    }
+    let mut query = ServiceQuery::from(service.as_str());
+    query.tag = tag;
+    state.backend.counters().serves_endpoints.store(true, Relaxed);
+    if !follow {
+        return respond_json(&endpoints::current(state.backend.log(), &query)?);
+    }
+    let (results, permit) =
+        (endpoints::follow(state.backend.log().clone(), query), subscriber_permit(&state)?);
+    let body = endpoint_stream::body(results, state.shutdown.clone(), state.keep_alive_interval, permit);
+    Ok(respond("text/event-stream", body))
+}
+
+fn subscriber_permit(state: &AppState) -> Result<OwnedSemaphorePermit, Problem> {
+    Arc::clone(&state.subscribers).try_acquire_owned().map_err(|_full| {
+        Problem::of(ProblemKind::TooManySubscribers, "too many subscribers").with_help("try again later")
+    })
 }
 
 /// Waits until the member list is complete, or the server stops. Without saved state, the first list after a

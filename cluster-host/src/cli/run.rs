@@ -10,7 +10,6 @@ use std::{
 
 use anyhow::Context as _;
 use cluster_client::default_socket;
-use cluster_core::NodeName;
 use cluster_plugin::PluginRegistry;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -121,9 +120,9 @@ fn prepare(
     let watch = config.reload.watch;
     let has_own_connections = config.topologies.values().any(|topology| topology.connect.name() == "stdio");
     // With `--stdio`, the parent process keeps the members.
-    let node = config.node.as_ref().filter(|_| !args.stdio);
-    let state = node.and_then(|node| {
-        default_state_directory(&|name| std::env::var_os(name), &config.cluster, &node.name)
+    let state = args.config.as_ref().and_then(|file| {
+        let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
+        default_state_directory(&|name| std::env::var_os(name), &config.cluster, &node)
     });
     let mut builder = Host::builder(config, registry);
     if let Some(state) = state {
@@ -259,12 +258,18 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns a name for the state of a daemon without a node. Only their files distinguish the watchers of a machine.
+fn watcher_name(file: &Path) -> String {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    format!("watcher-{:08x}", crc32fast::hash(file.as_os_str().as_encoded_bytes()))
+}
+
 /// Returns the directory in which a daemon saves its state unless the configuration names another one. Each
 /// node has its own, so that several daemons can run on one machine.
 fn default_state_directory(
     env: &dyn Fn(&str) -> Option<OsString>,
     cluster: &str,
-    node: &NodeName,
+    node: &str,
 ) -> Option<PathBuf> {
     let directory = |name| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));
@@ -278,10 +283,10 @@ mod tests {
 
     #[test]
     fn the_default_state_directory_is_that_of_the_service_or_of_the_user() {
-        let node = "shop/1@10.0.0.7".parse().unwrap();
+        let node = "shop/1@10.0.0.7";
         let directory = |variables: &[(&str, &str)]| {
             let variable = |name: &str| variables.iter().find(|(known, _)| *known == name);
-            default_state_directory(&|name| variable(name).map(|(_, value)| value.into()), "shop", &node)
+            default_state_directory(&|name| variable(name).map(|(_, value)| value.into()), "shop", node)
         };
         let (home, user) = (("HOME", "/home/a"), ("XDG_STATE_HOME", "/state"));
         for (variables, expected) in [

@@ -203,10 +203,17 @@ impl ClusterView {
     }
 
     fn apply(&mut self, update: &Update) -> bool {
-        update.apply_to(&mut self.snapshot);
         match update {
-            Update::Resync(_) => true,
-            Update::Event(event) => event.kind == EventKind::TopologyChanged,
+            Update::Resync(resync) => {
+                (self.snapshot.revision, self.snapshot.is_isolated) = (resync.revision, resync.isolated);
+                self.snapshot.members =
+                    resync.members.iter().map(|it| (it.name.clone(), std::sync::Arc::clone(it))).collect();
+                true
+            }
+            Update::Event(event) => {
+                self.snapshot.apply(event);
+                event.kind == EventKind::TopologyChanged
+            }
         }
     }
 

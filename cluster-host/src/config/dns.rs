@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 const DOMAIN_CHARS_MAX: usize = 128;
 const LABEL_CHARS_MAX: usize = 63;
 
-/// `[dns]`: a DNS server that returns the members that are up, for proxies and other clients.
+/// `[dns]`: a DNS server that returns the endpoints of services, for proxies and other clients.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -22,9 +22,16 @@ pub struct DnsConfig {
     /// Domain of all names, as in `web.service.cluster.internal`. With "consul", proxies keep the names that they use with Consul.
     #[serde(default = "domain_default")]
     pub domain: String,
+    /// Largest answer by UDP to another machine, from 512 to 16384 bytes. Raise it for a remote `HAProxy` with more than 20
+    /// instances. A larger value lets a forged query cause more traffic.
+    #[serde(default = "udp_bytes_default")]
+    pub udp_bytes_max: u16,
 }
 
 impl DnsConfig {
+    /// Largest answer by UDP to any client.
+    pub(crate) const UDP_BYTES_MAX: u16 = 16_384;
+
     pub(super) fn errors(&self) -> Vec<ConfigError> {
         let is_label = |label: &str| {
             (1..=LABEL_CHARS_MAX).contains(&label.len())
@@ -42,6 +49,10 @@ impl DnsConfig {
         if self.listen.port() == 0 {
             errors
                 .push(ConfigError::new("listen", "has the port 0; write an address such as 127.0.0.1:8600"));
+        }
+        if !(512..=Self::UDP_BYTES_MAX).contains(&self.udp_bytes_max) {
+            errors
+                .push(ConfigError::new("udp_bytes_max", "is out of range; write a number from 512 to 16384"));
         }
         if domain.len() > DOMAIN_CHARS_MAX || !domain.split('.').all(is_label) {
             let message = format!(
@@ -67,4 +78,9 @@ fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::E
 /// ICANN reserves `internal` for private use.
 fn domain_default() -> String {
     "cluster.internal".to_owned()
+}
+
+/// The size of DNS Flag Day 2020, which needs no fragments.
+const fn udp_bytes_default() -> u16 {
+    1_232
 }

@@ -14,8 +14,8 @@ pub struct StateConfig {
     pub enabled: bool,
     /// Directory of the saved state. The daemon creates it with mode 0700. Each daemon needs its own
     /// directory. A relative path starts at the directory of the configuration file. Default: `CLUSTER-NODE`
-    /// in `$STATE_DIRECTORY`, which systemd sets, or in `~/.local/state/cluster-host`. Without `[node]` there
-    /// is no default.
+    /// in `$STATE_DIRECTORY`, which systemd sets, or in `~/.local/state/cluster-host`. Without `[node]`, `NODE`
+    /// is `watcher-` and a hash of the path of the configuration file.
     pub directory: Option<PathBuf>,
 }
 

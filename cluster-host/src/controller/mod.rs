@@ -209,12 +209,7 @@ impl Controller {
                 () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = until(due) => self.on_timeout(),
-                Some((observations, dials)) = async { Some(self.detector.as_mut()?.next().await) } => {
-                    dials.into_iter().for_each(|(effect, permission)| self.submit(effect, permission));
-                    for (name, observation) in observations {
-                        self.membership.handle_observation(&name, observation, clock::now());
-                    }
-                }
+                Some(results) = async { Some(self.detector.as_mut()?.next().await) } => self.on_detector_results(results),
                 Some(event) = async { self.checker.as_mut()?.next().await } => {
                     self.ctx.local_node.handle_check(event);
                     self.publish_local_node(clock::now());

@@ -5,11 +5,33 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
 };
 use cluster_sdk::Operation;
+use tracing::{info, warn};
 
-use super::{Controller, FailureDetector, instance::SupervisedInstance, spec::InstanceId};
+use super::{
+    Controller, FailureDetector, failure_detector::Results, instance::SupervisedInstance, spec::InstanceId,
+};
 use crate::clock;
 
 impl Controller {
+    /// Passes the results of the failure detector to the connectors and the membership.
+    pub(super) fn on_detector_results(&mut self, results: Results) {
+        for (effect, permission) in results.dials {
+            self.submit(effect, permission);
+        }
+        for (name, observation) in results.observations {
+            self.membership.handle_observation(&name, observation, clock::now());
+        }
+        if let Some((node, hosts)) = results.unreachable_hosts
+            && self.membership.set_unreachable_hosts(&node, &hosts, clock::now())
+        {
+            if hosts.is_empty() {
+                info!(%node, "all addresses of a node are reachable again");
+            } else {
+                warn!(%node, ?hosts, help = "check this network of the node", "address of a node is unreachable");
+            }
+        }
+    }
+
     /// Carries out an effect. With `disconnect_after`, an attempt to connect an Erlang node waits for its guard.
     pub(super) fn execute(&mut self, effect: Effect) {
         let guard = self.detector.as_mut().and_then(FailureDetector::guard);

@@ -1,14 +1,18 @@
-//! Finds the members of a service or of a node name.
+//! Finds the endpoints of a service or of a node name, and resolves their addresses.
 
 use std::{
     net::SocketAddr,
     time::{Duration, SystemTime},
 };
 
-use cluster_core::{Member, NodeName, Snapshot, TopologyName};
+use cluster_client::ServiceQuery;
+use cluster_core::{Member, NodeName, Snapshot};
 
 use super::hosts::Hosts;
-use crate::{config::SERVICE_ATTRIBUTE, status::Unknown};
+use crate::{
+    endpoints::{Instances, Selected, select, service_names},
+    status::age,
+};
 
 /// Time for the first lookup of the host name of a member.
 const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -24,11 +28,9 @@ pub(super) struct Directory<'a> {
 /// Result of a search.
 #[derive(Debug)]
 pub(super) enum Found<'a> {
-    /// Members that are up. There is at least one, and each has an address.
-    Up(Vec<Instance<'a>>),
-    /// No such member is up.
+    /// There is at least one endpoint, and each has an address.
+    Endpoints(Vec<Instance<'a>>),
     Nothing,
-    /// Such a member may be up.
     Unknown,
 }
 
@@ -39,17 +41,15 @@ pub(super) struct Instance<'a> {
 }
 
 impl<'a> Directory<'a> {
-    /// Finds the members with this attribute `service`, and those without the attribute in a topology of this name.
-    pub(super) fn service(self, service: &str) -> Found<'a> {
-        let is_named = |topology: &TopologyName| topology.as_str().eq_ignore_ascii_case(service);
-        let includes_self =
-            self.snapshot.topologies.iter().any(|(name, it)| it.includes_self && is_named(name));
-        let is_member = |member: &Member| match member.attributes.get(SERVICE_ATTRIBUTE) {
-            Some(name) => name.eq_ignore_ascii_case(service),
-            None if member.is_self => includes_self,
-            None => member.topologies.iter().any(|topology| is_named(&topology.name)),
+    /// Finds the endpoints of `SERVICE` or `TAG.SERVICE`. A service whose own name has a dot takes precedence.
+    pub(super) fn service(self, name: &str) -> Found<'a> {
+        let query = match name.rsplit_once('.') {
+            Some((tag, service)) if !service_names(self.snapshot).contains(name) => {
+                ServiceQuery::from(service).with_tag(tag)
+            }
+            _ => name.into(),
         };
-        self.find(is_member, is_named)
+        self.find(Instances::Service(&query))
     }
 
     /// Finds the members whose name is this label, or begins with it before the `@`. In a label, each character other
@@ -57,43 +57,43 @@ impl<'a> Directory<'a> {
     pub(super) fn node(self, label: &str) -> Found<'a> {
         let fold = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
         let is_label = |name: &str| name.chars().map(fold).eq(label.chars().map(fold));
-        let is_member = |member: &Member| {
+        self.find(Instances::Nodes(&|member: &Member| {
             let name = member.name.as_str();
             is_label(name) || name.split_once('@').is_some_and(|(first, _)| is_label(first))
-        };
-        self.find(is_member, |_| false)
+        }))
     }
 
-    fn find(
-        self,
-        is_member: impl Fn(&Member) -> bool,
-        is_named: impl Fn(&TopologyName) -> bool,
-    ) -> Found<'a> {
-        let members: Vec<&Member> =
-            self.snapshot.members.values().map(AsRef::as_ref).filter(|it| is_member(it)).collect();
-        let up = members.iter().filter(|member| member.is_up());
-        let instances = up.clone().map(|it| Instance { name: &it.name, addresses: self.hosts.addresses(it) });
-        let instances: Vec<_> = instances.filter(|instance| !instance.addresses.is_empty()).collect();
-        // A broken topology concerns only its own services, and those that no other topology has.
-        let is_source = |name: &TopologyName| {
-            is_named(name) || members.iter().any(|member| member.topologies.iter().any(|it| it.name == *name))
+    /// Returns a number that changes with the endpoints of any service, and with their attributes.
+    pub(super) fn serial(self) -> u32 {
+        let mut hash = crc32fast::Hasher::new();
+        for service in service_names(self.snapshot) {
+            let selected = select(self.snapshot, Instances::Service(&service.as_str().into()), self.now);
+            let Selected { endpoints, is_stale } = selected.unwrap_or_default();
+            for (member, addresses) in endpoints {
+                let addresses = self.hosts.resolve(&addresses);
+                hash.update(format!("{service} {is_stale} {addresses:?} {:?}", member.attributes).as_bytes());
+            }
+        }
+        hash.finalize()
+    }
+
+    fn find(self, instances: Instances<'_>) -> Found<'a> {
+        let Ok(Selected { endpoints, .. }) = select(self.snapshot, instances, self.now) else {
+            return Found::Unknown;
         };
-        let has_source = self.snapshot.topologies.keys().any(is_source);
-        let topologies = |name: &TopologyName| !has_source || is_source(name);
-        let has_answer = !instances.is_empty();
+        let resolved =
+            endpoints.iter().map(|(it, at)| Instance { name: &it.name, addresses: self.hosts.resolve(at) });
+        let resolved = Vec::from_iter(resolved.filter(|instance| !instance.addresses.is_empty()));
         // An answer may lack a new member while its host name is resolved. An older member was in earlier answers.
-        let is_new =
-            |member: &Member| self.now.duration_since(member.since).is_ok_and(|age| age < FIRST_LOOKUP_MAX);
-        let is_unresolved =
-            |member: &Member| !has_answer || (!is_new(member) && self.hosts.is_awaited(member));
-        if up.copied().any(is_unresolved)
-            || Unknown::of(self.snapshot, topologies, members.iter().copied(), has_answer, self.now).is_some()
-        {
-            Found::Unknown
-        } else if has_answer {
-            Found::Up(instances)
-        } else {
+        let is_missed = |member: &Member| {
+            age(member.since, self.now) >= FIRST_LOOKUP_MAX && self.hosts.is_awaited(member)
+        };
+        if endpoints.is_empty() {
             Found::Nothing
+        } else if resolved.is_empty() || endpoints.iter().any(|(member, _)| is_missed(member)) {
+            Found::Unknown
+        } else {
+            Found::Endpoints(resolved)
         }
     }
 }

@@ -6,11 +6,15 @@ use std::{
 };
 
 use cluster_core::{Member, Snapshot};
-use cluster_datagram::Transport;
 use hickory_proto::op::Message;
 use serde_json::json;
 
-use super::{directory::Directory, hosts::Hosts, responder::Responder, server::QUERY_BYTES_MAX};
+use super::{
+    directory::Directory,
+    hosts::Hosts,
+    responder::{Responder, Transport},
+    server::QUERY_BYTES_MAX,
+};
 
 /// Members of the service `web`. Their records do not fit in 512 bytes.
 static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
@@ -30,7 +34,8 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
     let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: SystemTime::UNIX_EPOCH };
-    let (_, response) = Responder::new("consul").unwrap().respond(query, Transport::Udp, directory);
+    let (_, response) =
+        Responder::new("consul", 1_232).unwrap().respond(query, Transport::LocalUdp, directory);
     if let Some(response) = response {
         assert!(response.len() <= Message::from_vec(query).map_or(512, |query| query.max_payload()).into());
         Message::from_vec(&response).unwrap();

@@ -32,10 +32,11 @@ struct Resolved {
 }
 
 impl Hosts {
-    /// Returns the addresses of a member in the order of preference. An address without a port has the port 0.
-    pub(super) fn addresses(&self, member: &Member) -> Vec<SocketAddr> {
+    /// Returns the IP addresses of some addresses, in their order. An address without a port has the port 0.
+    pub(super) fn resolve(&self, texts: &[&str]) -> Vec<SocketAddr> {
         let mut addresses = Vec::new();
-        for (host, port) in hosts_and_ports(member) {
+        for (host, port) in texts.iter().map(|text| host_and_port(text)) {
+            let port = port.unwrap_or(0);
             match host.parse::<IpAddr>() {
                 Ok(ip) => addresses.push(SocketAddr::new(ip.to_canonical(), port)),
                 Err(_name) => addresses.extend(
@@ -52,8 +53,7 @@ impl Hosts {
 
     /// Whether a member has no address only because a first lookup has not ended.
     pub(super) fn is_awaited(&self, member: &Member) -> bool {
-        hosts_and_ports(member)
-            .all(|(host, _)| host.parse::<IpAddr>().is_err() && !self.lock().contains_key(host))
+        hosts(member).all(|host| host.parse::<IpAddr>().is_err() && !self.lock().contains_key(host))
     }
 
     /// Resolves the host names of the members until the log ends. After a failure, the last addresses stay.
@@ -117,7 +117,7 @@ impl Hosts {
 
 fn host_names(log: &EventLog) -> BTreeSet<String> {
     let (_, snapshot) = log.snapshot();
-    let hosts = snapshot.members.values().flat_map(|member| hosts_and_ports(member)).map(|(host, _)| host);
+    let hosts = snapshot.members.values().flat_map(|member| hosts(member));
     hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned).collect()
 }
 
@@ -127,9 +127,6 @@ async fn look_up(name: String) -> (String, Vec<IpAddr>) {
     (name, addresses.into_iter().collect())
 }
 
-/// Returns the hosts and ports of the addresses of a member. Without addresses, it has the host in its name.
-fn hosts_and_ports(member: &Member) -> impl Iterator<Item = (&str, u16)> {
-    let of_name = member.addresses.is_empty().then(|| member.name.host());
-    let addresses = member.addresses.iter().map(String::as_str).chain(of_name);
-    addresses.map(host_and_port).map(|(host, port)| (host, port.unwrap_or(0)))
+fn hosts(member: &Member) -> impl Iterator<Item = &str> {
+    member.addresses_or_host().map(|address| host_and_port(address).0)
 }

@@ -1,7 +1,7 @@
-//! The DNS interface: an authoritative server for the members that are up. `docs/guides/proxies.md` lists the names.
+//! The DNS interface: an authoritative server for the endpoints. `docs/guides/proxies.md` lists the names.
 //!
 //! ```text
-//! server ─► Responder ─► Subject (the name) ─► Directory ─► snapshot of the event log
+//! server ─► Responder ─► Subject (the name) ─► Directory ─► endpoints
 //!                                                  └──────► Hosts (addresses of host names)
 //! ```
 //!

@@ -6,7 +6,6 @@ use std::{
     sync::Once,
 };
 
-use cluster_datagram::Transport;
 use hickory_proto::{
     ProtoError,
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
@@ -22,25 +21,40 @@ use super::{
     directory::{Directory, Found, Instance},
     subject::{Subject, address_label},
 };
-use crate::status::counters::QueryResult;
+use crate::{config::DnsConfig, status::counters::QueryResult};
 
-/// Largest response by UDP, if the client accepts it. `HAProxy` does not repeat a truncated query by TCP.
-const UDP_BYTES_MAX: u16 = 16_384;
 /// Size of the record OPT without options, and of the smallest other record.
 const OPT_BYTES: u16 = 11;
 const RECORD_BYTES_MIN: u16 = 16;
 
+/// Way of a query, which limits the size of its response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Tcp,
+    /// UDP from this machine.
+    LocalUdp,
+    /// UDP from another machine. Its address may be forged, so that a large response floods a third machine.
+    RemoteUdp,
+}
+
 #[derive(Debug)]
 pub(super) struct Responder {
     domain: Name,
+    remote_bytes_max: u16,
+    truncation_warning: Once,
     missing_port_warning: Once,
 }
 
 impl Responder {
-    pub(super) fn new(domain: &str) -> Result<Self, ProtoError> {
+    pub(super) fn new(domain: &str, remote_bytes_max: u16) -> Result<Self, ProtoError> {
         let mut domain = Name::from_ascii(domain)?.to_lowercase();
         domain.set_fqdn(true);
-        Ok(Self { domain, missing_port_warning: Once::new() })
+        Ok(Self {
+            domain,
+            remote_bytes_max,
+            truncation_warning: Once::new(),
+            missing_port_warning: Once::new(),
+        })
     }
 
     /// Returns the result of a query, and the response. Bytes without the header of a query have no response.
@@ -56,13 +70,15 @@ impl Responder {
         let mut response = Message::response(metadata.id, metadata.op_code);
         response.metadata = Metadata::response_from_request(&metadata);
         let request = (counts.queries == 1).then(|| Message::from_vec(bytes).ok()).flatten();
+        let own_max =
+            if transport == Transport::RemoteUdp { self.remote_bytes_max } else { DnsConfig::UDP_BYTES_MAX };
         let bytes_max = match (transport, &request) {
-            (Transport::Udp, Some(request)) => request.max_payload().min(UDP_BYTES_MAX),
+            (Transport::LocalUdp | Transport::RemoteUdp, Some(request)) => request.max_payload().min(own_max),
             _ => u16::MAX,
         };
         if let Some(request) = &request {
             response.queries.clone_from(&request.queries);
-            response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(UDP_BYTES_MAX).clone());
+            response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(own_max).clone());
         }
         response.metadata.response_code = match request
             .as_ref()
@@ -84,8 +100,17 @@ impl Responder {
             ResponseCode::FormErr => QueryResult::Malformed,
             _ => QueryResult::Refused,
         };
-        encode(response, bytes_max, transport)
-            .map_or((QueryResult::Dropped, None), |bytes| (result, Some(bytes)))
+        let Ok(bytes) = encode(&mut response, bytes_max, transport) else {
+            return (QueryResult::Dropped, None);
+        };
+        if response.truncation {
+            self.truncation_warning.call_once(|| {
+                let help = "HAProxy does not repeat a query by TCP; raise its accepted_payload_size, and for other \
+                            machines `udp_bytes_max` in [dns]";
+                warn!(bytes_max, help, "DNS answer truncated");
+            });
+        }
+        (result, Some(bytes))
     }
 
     fn answer(
@@ -103,6 +128,13 @@ impl Responder {
         let name = Vec::from_iter(labels.map(String::from_utf8_lossy)).join(".").to_ascii_lowercase();
         let found = match Subject::parse(&name) {
             None => Some(Found::Nothing),
+            // `PgBouncer` takes a name without its first label for the zone, and resolves it when the serial changes.
+            Some(Subject::Apex | Subject::Parent | Subject::Service(_))
+                if query.query_type == RecordType::SOA =>
+            {
+                response.answers.push(self.soa(&query.name, directory.serial()));
+                None
+            }
             Some(Subject::Service(service)) => Some(directory.service(&service)),
             Some(Subject::Node(label)) => Some(directory.node(&label)),
             Some(Subject::Address(ip)) => {
@@ -111,16 +143,12 @@ impl Responder {
                     .extend(is_of_type(ip, query.query_type).then(|| address_record(&query.name, ip)));
                 None
             }
-            Some(Subject::Apex) if query.query_type == RecordType::SOA => {
-                response.answers.push(self.soa());
-                None
-            }
             Some(Subject::Apex | Subject::Parent) => None,
         };
         let code = match found {
             Some(Found::Unknown) => return ResponseCode::ServFail,
             Some(Found::Nothing) => ResponseCode::NXDomain,
-            Some(Found::Up(instances)) => {
+            Some(Found::Endpoints(instances)) => {
                 self.add_instances(query, &instances, records_max, response);
                 ResponseCode::NoError
             }
@@ -128,7 +156,7 @@ impl Responder {
         };
         response.metadata.authoritative = true;
         // Without this record, resolvers choose how long they keep a negative answer (RFC 2308, section 5).
-        response.authorities.extend(response.answers.is_empty().then(|| self.soa()));
+        response.authorities.extend(response.answers.is_empty().then(|| self.soa(&self.domain, 1)));
         code
     }
 
@@ -180,10 +208,10 @@ impl Responder {
         })
     }
 
-    /// Returns the record SOA. Only its minimum has an effect, because there are no secondary servers.
-    fn soa(&self) -> Record {
-        let soa = SOA::new(self.domain.clone(), self.domain.clone(), 1, 3_600, 600, 86_400, 0);
-        Record::from_rdata(self.domain.clone(), 0, RData::SOA(soa))
+    /// Returns the record SOA. Its timers have no effect, because there are no secondary servers.
+    fn soa(&self, name: &Name, serial: u32) -> Record {
+        let soa = SOA::new(self.domain.clone(), self.domain.clone(), serial, 3_600, 600, 86_400, 0);
+        Record::from_rdata(name.clone(), 0, RData::SOA(soa))
     }
 }
 
@@ -201,7 +229,7 @@ fn address_record(name: &Name, ip: IpAddr) -> Record {
 
 /// Encodes a response with as many answers as fit. The additional records are left out first, which is no truncation
 /// (RFC 2181, section 9). By TCP, the flag is never set, because the client could not get more.
-fn encode(mut response: Message, bytes_max: u16, transport: Transport) -> Result<Vec<u8>, ProtoError> {
+fn encode(response: &mut Message, bytes_max: u16, transport: Transport) -> Result<Vec<u8>, ProtoError> {
     let edns = response.edns.take();
     let mut trial = Vec::new();
     let mut encoder = BinEncoder::new(&mut trial);
@@ -212,7 +240,7 @@ fn encode(mut response: Message, bytes_max: u16, transport: Transport) -> Result
     let Header { metadata, counts } = Header::from_bytes(&trial)?;
     if metadata.truncation {
         response.metadata.truncation =
-            transport == Transport::Udp && usize::from(counts.answers) < response.answers.len();
+            transport != Transport::Tcp && usize::from(counts.answers) < response.answers.len();
         response.answers.truncate(counts.answers.into());
         response.authorities.truncate(counts.authorities.into());
         response.additionals.clear();

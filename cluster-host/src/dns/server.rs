@@ -1,9 +1,14 @@
 //! Sockets of the DNS interface. `docs/internals/decisions.md` explains why they are not those of `hickory-server`.
 
-use std::{collections::VecDeque, io, net, sync::Arc, thread, time::Duration};
+use std::{
+    collections::VecDeque,
+    io, net,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    thread,
+    time::Duration,
+};
 
 use cluster_core::EventLog;
-use cluster_datagram::Transport;
 use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -14,7 +19,11 @@ use tokio::{
 };
 use tracing::{error, info};
 
-use super::{directory::Directory, hosts::Hosts, responder::Responder};
+use super::{
+    directory::Directory,
+    hosts::Hosts,
+    responder::{Responder, Transport},
+};
 use crate::{
     clock,
     config::DnsConfig,
@@ -62,7 +71,7 @@ impl DnsServer {
         // The kernel uses its own limit if that is lower, or refuses the request.
         drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
         tcp.listen(BACKLOG)?;
-        let responder = Responder::new(&config.domain).map_err(io::Error::other)?;
+        let responder = Responder::new(&config.domain, config.udp_bytes_max).map_err(io::Error::other)?;
         info!(address = %config.listen, domain = config.domain, "DNS interface started");
         Ok(Self { udp: udp.into(), tcp: tcp.into(), responder })
     }
@@ -109,6 +118,7 @@ impl DnsServer {
 
 impl Shared {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        self.counters.serves_endpoints.store(true, Relaxed);
         let (_, snapshot) = self.log.snapshot();
         let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now().wall };
         let (result, response) = self.responder.respond(query, transport, directory);
@@ -119,12 +129,15 @@ impl Shared {
 
 async fn serve_udp(socket: UdpSocket, shared: Arc<Shared>) {
     let mut buffer = [0; QUERY_BYTES_MAX];
+    let own_ip = socket.local_addr().ok().map(|address| address.ip());
     loop {
         let Ok((bytes, from)) = socket.recv_from(&mut buffer).await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };
-        if let Some(response) = shared.respond(buffer.get(..bytes).unwrap_or_default(), Transport::Udp)
+        let is_local = from.ip().to_canonical().is_loopback() || Some(from.ip()) == own_ip;
+        let transport = if is_local { Transport::LocalUdp } else { Transport::RemoteUdp };
+        if let Some(response) = shared.respond(buffer.get(..bytes).unwrap_or_default(), transport)
             && socket.send_to(&response, from).await.is_err()
         {
             shared.counters.query(QueryResult::Dropped);

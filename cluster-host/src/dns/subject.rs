@@ -9,7 +9,7 @@ pub(super) enum Subject {
     Apex,
     /// A name that only has other names below it. NXDOMAIN would deny those too (RFC 8020).
     Parent,
-    /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`.
+    /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`. `TAG.NAME.service` and `_NAME._TAG.service` have `TAG.NAME`.
     Service(String),
     /// `NAME.node`.
     Node(String),
@@ -26,8 +26,14 @@ impl Subject {
         }
         match (name, name.rsplit_once('.')) {
             ("", _) => Some(Self::Apex),
-            ("service" | "_tcp.service" | "_tcp" | "node" | "addr", _) => Some(Self::Parent),
-            (_, Some((service, "service"))) => Some(Self::Service(service.to_owned())),
+            ("service" | "_tcp" | "node" | "addr", _) => Some(Self::Parent),
+            (_, Some((labels, "service"))) => {
+                Some(match labels.strip_prefix('_').map(|it| it.split_once("._")) {
+                    Some(Some((service, tag))) => Self::Service(format!("{tag}.{service}")),
+                    Some(None) => Self::Parent,
+                    None => Self::Service(labels.to_owned()),
+                })
+            }
             (_, Some((node, "node"))) => Some(Self::Node(node.to_owned())),
             (_, Some((digits, "addr"))) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
                 match digits.len() {

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use cluster_core::{Health, Member, MemberState, ReasonCode, Rfc3339, Snapshot, TopologyStatus};
-use cluster_datagram::Transport;
 use hickory_proto::{
     op::{Edns, Message, OpCode, Query, ResponseCode},
     rr::{DNSClass, Name, RData, RecordType},
@@ -11,7 +10,11 @@ use hickory_proto::{
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::{directory::Directory, hosts::Hosts, responder::Responder};
+use super::{
+    directory::Directory,
+    hosts::Hosts,
+    responder::{Responder, Transport},
+};
 use crate::status::counters::QueryResult;
 
 /// Time since the last change of each member.
@@ -59,7 +62,7 @@ impl Zone {
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
         let directory =
             Directory { snapshot: &self.snapshot, hosts: &self.hosts, now: std::time::UNIX_EPOCH + AGE };
-        Responder::new("Consul.").unwrap().respond(query, transport, directory)
+        Responder::new("Consul.", 1_232).unwrap().respond(query, transport, directory)
     }
 
     fn send(&self, query: &Message, transport: Transport) -> Message {
@@ -74,7 +77,7 @@ impl Zone {
     /// Returns the sorted answers, or the code of a response without any.
     #[track_caller]
     fn ask(&self, name: &str, kind: RecordType) -> String {
-        let response = self.send(&query(name, kind), Transport::Udp);
+        let response = self.send(&query(name, kind), Transport::LocalUdp);
         assert_eq!(response.queries[0].name.to_ascii(), format!("{name}."));
         let mut answers: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
         answers.sort();
@@ -108,13 +111,14 @@ fn with_members(count: u16) -> Zone {
 
 #[test]
 fn answers_the_names_of_consul() {
-    use RecordType::{A, AAAA, SOA, SRV, TXT};
+    use RecordType::{A, AAAA, SRV, TXT};
     let mut zone = Zone::default();
     zone.add("web", "web-1@h", &["10.0.0.1:80", "[fd00::1]:80", "10.1.0.1:80"]);
     zone.add("web", "web-2@h", &["10.0.0.1:81"]);
     zone.add("web", "shop@10.0.0.3", &[]).attributes = [("service", "My.Shop")].into_iter().collect();
     zone.add("web", "web-4@h", &["10.0.0.4:80"]).state = MemberState::Leaving;
-    zone.add("db", "db@h", &["fd00::5", "[fd00::5]:5432"]);
+    zone.add("db", "db@h", &["fd00::5", "[fd00::5]:5432"]).attributes =
+        [("tags", "primary")].into_iter().collect();
     let web = "1 1 80 0a000001.addr.consul., 1 1 81 0a000001.addr.consul.";
     for (name, kind, expected) in [
         ("web.service.consul", A, "10.0.0.1"),
@@ -137,7 +141,10 @@ fn answers_the_names_of_consul() {
         ("web.consul", A, "NXDomain"),
         ("_tcp.service.consul", SRV, "NoError"),
         ("service.consul", A, "NoError"),
-        ("consul", SOA, "consul. consul. 1 3600 600 86400 0"),
+        ("primary.db.service.consul", AAAA, "fd00::5"),
+        ("_db._primary.service.consul", AAAA, "fd00::5"),
+        ("replica.db.service.consul", AAAA, "NXDomain"),
+        ("_primary.service.consul", A, "NoError"),
         ("example.org", A, "Refused"),
         ("web.service.xconsul", A, "Refused"),
         ("consul", RecordType::AXFR, "Refused"),
@@ -174,6 +181,7 @@ fn unknown_members_are_servfail_and_blank_no_other_service() {
     assert_eq!(ask(&zone, "broken new named other"), "ServFail ServFail ServFail ServFail");
     zone.hosts.set("unresolved.example", vec![[10, 0, 0, 5].into()]);
     zone.topology("broken").answered = true;
+    zone.snapshot.members.remove("new@10.0.0.4");
     assert_eq!(ask(&zone, "broken named other"), "NXDomain 10.0.0.5 NXDomain");
 
     // The network has just returned, and only some members have answered.
@@ -181,7 +189,7 @@ fn unknown_members_are_servfail_and_blank_no_other_service() {
         Arc::make_mut(&mut zone.snapshot.members[&name]).since += AGE;
     }
     zone.add_down("named", "second@10.0.0.6", ReasonCode::Unreachable);
-    assert_eq!(ask(&zone, "web dead named failing"), "10.0.0.1 ServFail ServFail NXDomain");
+    assert_eq!(ask(&zone, "web dead named failing"), "10.0.0.1 10.0.0.2 ServFail NXDomain");
     zone.snapshot.is_isolated = true;
     assert_eq!(ask(&zone, "failing other"), "ServFail ServFail");
 }
@@ -219,13 +227,15 @@ fn large_responses_lose_additional_records_first_and_then_are_truncated() {
     let [a, srv] = [RecordType::A, RecordType::SRV].map(|kind| query("web.service.consul", kind));
     // The header and the question have 36 bytes, and each address has 16.
     for query in [a.clone(), with_edns(a.clone(), 512, 0)] {
-        assert!(matches!(shape(&zone, query, Transport::Udp), (28..=29, 0, true)));
+        assert!(matches!(shape(&zone, query, Transport::LocalUdp), (28..=29, 0, true)));
     }
-    assert_eq!(shape(&zone, with_edns(a.clone(), 1_232, 0), Transport::Udp), (60, 0, false));
+    assert_eq!(shape(&zone, with_edns(a.clone(), 1_232, 0), Transport::LocalUdp), (60, 0, false));
     assert_eq!(shape(&zone, a.clone(), Transport::Tcp), (60, 0, false));
-    assert_eq!(shape(&zone, with_edns(srv.clone(), 2_500, 0), Transport::Udp), (60, 0, false));
-    assert_eq!(shape(&zone, with_edns(srv.clone(), 8_192, 0), Transport::Udp), (60, 60, false));
+    assert_eq!(shape(&zone, with_edns(srv.clone(), 2_500, 0), Transport::LocalUdp), (60, 0, false));
+    assert_eq!(shape(&zone, with_edns(srv.clone(), 8_192, 0), Transport::LocalUdp), (60, 60, false));
     assert_eq!(shape(&zone, srv.clone(), Transport::Tcp), (60, 60, false));
+    let remote = zone.send(&with_edns(srv.clone(), 8_192, 0), Transport::RemoteUdp);
+    assert!(remote.truncation && (1_100..=1_232).contains(&remote.to_vec().unwrap().len()));
     let large = with_members(5_000);
     for query in [a, srv] {
         assert!(matches!(shape(&large, query, Transport::Tcp), (1_000..5_000, 0, false)));
@@ -233,10 +243,26 @@ fn large_responses_lose_additional_records_first_and_then_are_truncated() {
 }
 
 #[test]
+fn the_serial_of_a_zone_changes_with_the_endpoints_and_their_tags() {
+    for name in ["consul", "service.consul", "web.service.consul"] {
+        let mut zone = with_members(1);
+        let first = zone.ask(name, RecordType::SOA);
+        zone.add_down("web", "failing@10.0.0.3", ReasonCode::CheckFailed);
+        assert_eq!(zone.ask(name, RecordType::SOA), first);
+        zone.add("web", "new@10.0.0.4", &[]);
+        let second = zone.ask(name, RecordType::SOA);
+        zone.add("web", "new@10.0.0.4", &[]).attributes = [("tags", "primary")].into_iter().collect();
+        assert!(first != second && second != zone.ask(name, RecordType::SOA));
+    }
+}
+
+#[test]
 fn each_member_can_be_the_first_answer() {
     let zone = with_members(3);
     let first = |_| {
-        zone.send(&query("web.service.consul", RecordType::A), Transport::Udp).answers[0].data.to_string()
+        zone.send(&query("web.service.consul", RecordType::A), Transport::LocalUdp).answers[0]
+            .data
+            .to_string()
     };
     assert_eq!((0..200).map(first).collect::<BTreeSet<_>>().len(), 3);
 }
@@ -244,7 +270,7 @@ fn each_member_can_be_the_first_answer() {
 #[test]
 fn other_requests_receive_the_error_of_their_kind() {
     let (zone, valid) = (with_members(1), query("web.service.consul", RecordType::A));
-    let code = |query: &Message| u16::from(zone.send(query, Transport::Udp).response_code);
+    let code = |query: &Message| u16::from(zone.send(query, Transport::LocalUdp).response_code);
     let changed = |change: fn(&mut Message)| {
         let mut query = valid.clone();
         change(&mut query);
@@ -255,10 +281,10 @@ fn other_requests_receive_the_error_of_their_kind() {
     assert_eq!(code(&changed(|it| it.queries[0].query_class = DNSClass::CH)), 5);
     assert_eq!(code(&with_edns(valid.clone(), 512, 1)), 16);
     let bytes = valid.to_vec().unwrap();
-    assert_eq!(zone.respond(&bytes[..20], Transport::Udp).0, QueryResult::Malformed);
-    assert_eq!(zone.respond(&bytes[..5], Transport::Udp), (QueryResult::Malformed, None));
+    assert_eq!(zone.respond(&bytes[..20], Transport::LocalUdp).0, QueryResult::Malformed);
+    assert_eq!(zone.respond(&bytes[..5], Transport::LocalUdp), (QueryResult::Malformed, None));
     // An answer to a response could start a loop between two servers.
-    assert_eq!(zone.respond(&valid.into_response().to_vec().unwrap(), Transport::Udp).1, None);
+    assert_eq!(zone.respond(&valid.into_response().to_vec().unwrap(), Transport::LocalUdp).1, None);
 }
 
 proptest! {
@@ -266,7 +292,7 @@ proptest! {
     fn a_damaged_query_has_a_valid_response_or_none(position in 0..47_usize, byte: u8) {
         let mut bytes = with_edns(query("web.service.consul", RecordType::SRV), 600, 0).to_vec().unwrap();
         bytes[position] = byte;
-        if let (_, Some(response)) = with_members(20).respond(&bytes, Transport::Udp) {
+        if let (_, Some(response)) = with_members(20).respond(&bytes, Transport::LocalUdp) {
             prop_assert!(Message::from_vec(&response).is_ok());
         }
     }

@@ -3,15 +3,16 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use cluster_client::{Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
+use cluster_client::{Endpoints, Forgotten, Hook, NodeUpdate, ServiceQuery, Topology, UpdatedNode};
 #[cfg(test)]
 use cluster_core::{Epoch, LogOptions};
 use cluster_core::{Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName};
 use cluster_plugin::PluginRegistry;
+use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
@@ -21,8 +22,9 @@ use crate::{
     controller::{
         Command, ConfigDiff, ConfigReloader, DesiredState, ReloadError, Reloaded, UpdateError, send_command,
     },
+    endpoints,
     state::StateHealthHandle,
-    status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready},
+    status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready, Unknown},
 };
 
 /// Maximum length of [`Topology::unwatched`].
@@ -81,6 +83,22 @@ impl HostHandle {
     #[must_use]
     pub fn members(&self) -> Snapshot {
         self.log.snapshot().1
+    }
+
+    /// Returns the instances of a service that should receive requests, as DNS and the API do.
+    ///
+    /// # Errors
+    /// The endpoints are [`Unknown`]. Keep the last ones then.
+    pub fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Unknown> {
+        self.counters.serves_endpoints.store(true, Relaxed);
+        endpoints::current(&self.log, &service.into())
+    }
+
+    /// Returns the result of [`HostHandle::endpoints`] now, and after each change, until the host stops.
+    #[must_use]
+    pub fn follow(&self, service: impl Into<ServiceQuery>) -> BoxStream<'static, Result<Endpoints, Unknown>> {
+        self.counters.serves_endpoints.store(true, Relaxed);
+        endpoints::follow(self.log.clone(), service.into()).fuse().boxed()
     }
 
     /// Subscribes to the events. The first delivery contains all members.

@@ -101,6 +101,7 @@ impl EventWriter {
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
         let Snapshot { topologies, unconfirmed, unwatched, is_isolated, .. } = &self.latest;
         if events.is_empty()
+            && self.latest.recovering == snapshot.recovering
             && (topologies, unconfirmed, unwatched, is_isolated)
                 == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.unwatched, &snapshot.is_isolated)
         {

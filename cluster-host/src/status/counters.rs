@@ -81,6 +81,8 @@ pub struct Counters {
     queries: [AtomicU64; QUERY_RESULTS.len()],
     /// Number of host names of members that the DNS interface cannot resolve.
     pub(crate) unresolved_hosts: AtomicU64,
+    /// Whether a client has requested endpoints. Only then does the daemon test the addresses of the members.
+    pub(crate) serves_endpoints: AtomicBool,
     connected: AtomicU64,
     connect_failed: AtomicU64,
     reloads_applied: AtomicU64,
@@ -115,6 +117,7 @@ impl Counters {
             datagrams: array::from_fn(|_| AtomicU64::new(0)),
             suspicions: array::from_fn(|_| AtomicU64::new(0)),
             queries: array::from_fn(|_| AtomicU64::new(0)),
+            serves_endpoints: AtomicBool::new(false),
             unresolved_hosts: AtomicU64::new(0),
             connected: AtomicU64::new(0),
             connect_failed: AtomicU64::new(0),

@@ -15,11 +15,12 @@ pub use self::{
     counters::Counters,
     plugins::PluginUse,
     readiness::{NotReady, Ready},
+    unknown::Unknown,
 };
 pub(crate) use self::{
     hooks::HookStatuses,
     plugins::plugin_list,
     readiness::{Readiness, ReadinessInputs},
     topologies::{HostStatus, TopologyStats},
-    unknown::Unknown,
+    unknown::{age, is_lost_with, is_undescribed},
 };

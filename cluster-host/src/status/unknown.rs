@@ -5,24 +5,33 @@
 use std::time::{Duration, SystemTime};
 
 use cluster_client::MemberFilter;
-use cluster_core::{Member, MemberState, ReasonCode, Snapshot, TopologyName};
+use cluster_core::{Member, MemberState, NodeName, ReasonCode, Snapshot, TopologyName};
 
 /// Longest pause between the first answers of two members, after a start or an isolation.
 const RETURN_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Longest time for the first answers of all members.
 const RETURN_MAX: Duration = Duration::from_secs(5);
+/// Time in which the failure detector reports all members, when the network has failed.
+const LOSS_SPREAD_MAX: Duration = Duration::from_secs(3);
 /// Time in which all members become silent, when the network has failed. It is twice the default interval of gossip.
 const SILENCE_SPREAD_MAX: Duration = Duration::from_secs(10);
 
 /// Why members may be up although the daemon does not show them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unknown {
+#[non_exhaustive]
+pub enum Unknown {
+    /// The strategy of a topology has not reported its nodes.
     #[error("topology {0} has not answered yet")]
     Unanswered(TopologyName),
+    /// Further members may answer in a moment.
     #[error("the first probes or connections have not ended")]
     Pending,
+    /// The daemon reaches no other member.
     #[error("no other member answers, so this machine may be cut off")]
     Isolated,
+    /// A listed node has never answered, and may be the only one that matches.
+    #[error("{0} has never answered, so its attributes are unknown")]
+    Undescribed(NodeName),
 }
 
 impl Unknown {
@@ -53,11 +62,12 @@ impl Unknown {
             return Some(Self::Isolated);
         }
         let is_alone = reached().next().is_none();
+        let may_return = |member: &Member| snapshot.isolated_at.is_none_or(|at| is_lost_with(member, at));
         members.find_map(|member| match (member.state, member.reason_code()) {
             _ if member.is_self => None,
             (MemberState::Discovered, _) if member.reason.is_none() => Some(Self::Pending),
             (MemberState::Discovered, Some(ReasonCode::NotReady)) if is_returning => Some(Self::Pending),
-            _ if is_lost(member) && is_returning => Some(Self::Pending),
+            _ if is_lost(member) && is_returning && may_return(member) => Some(Self::Pending),
             _ if is_lost(member) && is_alone => Some(Self::Isolated),
             (_, Some(ReasonCode::Silent)) if is_recent(member, SILENCE_SPREAD_MAX) => Some(Self::Isolated),
             _ => None,
@@ -73,8 +83,44 @@ impl Unknown {
             |name: &TopologyName| filter.topologies.is_empty() || filter.topologies.contains(name);
         let (members, has_answer) =
             (others().filter(|it| in_any_state.matches(it)), others().any(|it| filter.matches(it)));
-        Self::of(snapshot, topologies, members, has_answer, now)
+        let undescribed = || {
+            others().filter(|member| {
+                is_undescribed(member)
+                    && member.topologies.iter().any(|topology| topologies(&topology.name))
+                    && filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none())
+            })
+        };
+        match Self::of(snapshot, topologies, members.chain(undescribed()), has_answer, now) {
+            None if !snapshot.members.values().any(|it| in_any_state.matches(it)) => {
+                Self::of_undescribed(undescribed())
+            }
+            unknown => unknown,
+        }
     }
+
+    /// Returns why a list is unknown that matches no member in any state.
+    pub(crate) fn of_undescribed<'a>(mut members: impl Iterator<Item = &'a Member>) -> Option<Self> {
+        members.next().map(|member| Self::Undescribed(member.name.clone()))
+    }
+}
+
+/// Returns the time since a moment. It is zero for a later moment.
+pub(crate) fn age(moment: SystemTime, now: SystemTime) -> Duration {
+    now.duration_since(moment).unwrap_or_default()
+}
+
+/// Whether a member went down at this time, apart from the delays of its detection, or later.
+pub(crate) fn is_lost_with(member: &Member, loss: SystemTime) -> bool {
+    let is_detected = matches!(member.reason_code(), Some(ReasonCode::Unreachable | ReasonCode::Stopped));
+    age(member.since, loss) <= if is_detected { LOSS_SPREAD_MAX } else { SILENCE_SPREAD_MAX }
+}
+
+/// Whether the first answer of a member may still add attributes.
+pub(crate) fn is_undescribed(member: &Member) -> bool {
+    !member.is_self
+        && member.state == MemberState::Discovered
+        && !member.evidence.answered
+        && matches!(member.reason_code(), None | Some(ReasonCode::Unanswered | ReasonCode::ConnectFailed))
 }
 
 /// Whether the state of another member shows that the daemon has a network.

@@ -3,47 +3,18 @@
 use std::{
     io::{Read as _, Write as _},
     net::{TcpStream, UdpSocket},
-    time::Duration,
 };
 
-use hickory_proto::{
-    op::{Message, Query},
-    rr::{Name, RecordType},
-};
+use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
-use test_support::{DEADLINE, free_port, wait_for, wait_until, write_file};
+use test_support::{DEADLINE, free_port, wait_until, write_file};
 
 use crate::harness::{
     clients::metric,
+    dns::{ask, query, summary},
     host::{BASIC, GOSSIP, Host, Launch, Plugins, outcome, private_directory},
     lab,
 };
-
-fn query(service: &str) -> Vec<u8> {
-    let name = Name::from_ascii(format!("{service}.service.cluster.internal.")).unwrap();
-    Message::query().add_query(Query::query(name, RecordType::SRV)).to_vec().unwrap()
-}
-
-/// Returns the sorted ports of the answers, or the code of a response without any.
-fn summary(response: &[u8]) -> String {
-    let response = Message::from_vec(response).unwrap();
-    let port =
-        |record: &hickory_proto::rr::Record| record.data.to_string().split(' ').nth(2).unwrap().to_owned();
-    let mut ports: Vec<_> = response.answers.iter().map(port).collect();
-    ports.sort();
-    if ports.is_empty() { format!("{:?}", response.response_code) } else { ports.join(" ") }
-}
-
-/// Sends a query by UDP until a response arrives.
-fn ask(port: u16, service: &str) -> String {
-    wait_for("a response", || {
-        let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
-        socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
-        socket.connect(("127.0.0.1", port)).unwrap();
-        let bytes = socket.send(&query(service)).and_then(|_| socket.recv(&mut buffer)).ok()?;
-        Some(summary(&buffer[..bytes]))
-    })
-}
 
 fn status(host: &Host, path: &str) -> u16 {
     host.client().get(path).unwrap().status().as_u16()
@@ -103,14 +74,16 @@ fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
     assert_eq!(ask(port, "web"), "1");
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     wait_until("the counted queries", || {
-        socket.send_to(&query("web")[..20], ("127.0.0.1", port)).unwrap();
+        socket.send_to(&query("web", RecordType::SRV)[..20], ("127.0.0.1", port)).unwrap();
         metric(&host, "cluster_dns_queries_total{result=\"malformed\"}") > 0
     });
     let connect = |_| TcpStream::connect(("127.0.0.1", port)).unwrap();
     let (_idle, mut stream) = (Vec::from_iter((0..200).map(connect)), connect(0));
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     let framed = |query: Vec<u8>| [vec![0, u8::try_from(query.len()).unwrap()], query].concat();
-    stream.write_all(&[framed(query("web")), framed(query("other"))].concat()).unwrap();
+    stream
+        .write_all(&[framed(query("web", RecordType::SRV)), framed(query("other", RecordType::SRV))].concat())
+        .unwrap();
     for expected in ["1", "NXDomain"] {
         let mut length = [0; 2];
         stream.read_exact(&mut length).unwrap();

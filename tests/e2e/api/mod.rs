@@ -1,6 +1,7 @@
 //! Ways in which other programs read the members: HTTP, DNS, probes, metrics and the web page.
 
 mod dns_interface;
+mod endpoints;
 mod many_clients;
 mod members_and_events;
 mod metrics;

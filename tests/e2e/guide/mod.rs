@@ -11,7 +11,7 @@
 //! | `promql` | can be parsed by promtool |
 //! | `elixir` | can be parsed by Elixir. A `config` is evaluated. |
 //! | `ini` | is a valid drop-in of the service: `systemd-analyze verify` |
-//! | `nginx`, `haproxy`, `dnsmasq` | runs in `proxies` |
+//! | `nginx`, `haproxy`, `dnsmasq`, `caddyfile`, `unbound`, `corefile` | runs in `proxies` |
 //! | `rust` | runs as a documentation test of the crate that includes the page |
 //! | `sh no-run: WHY` | none, also with `toml`, `ini` and `dockerfile`. The number of these blocks is limited. |
 //!

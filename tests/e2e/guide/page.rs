@@ -99,7 +99,7 @@ impl Block {
             "rust" => Language::Rust,
             "ini" => Language::Ini,
             "dockerfile" => Language::Dockerfile,
-            "nginx" | "haproxy" | "dnsmasq" => Language::Proxy,
+            "nginx" | "haproxy" | "dnsmasq" | "caddyfile" | "unbound" | "corefile" => Language::Proxy,
             _ => panic!("{place}: {word:?} cannot be tested"),
         };
         let no_run = rest.strip_prefix("no-run: ").map(str::to_owned);

@@ -6,6 +6,7 @@ pub(crate) mod browser;
 pub(crate) mod c_plugin;
 pub(crate) mod clients;
 pub(crate) mod contract;
+pub(crate) mod dns;
 pub(crate) mod doctor;
 pub(crate) mod epmd;
 pub(crate) mod feed;

@@ -1,4 +1,4 @@
-//! The recipes of `docs/guides/proxies.md` as they are printed, with real nginx, `HAProxy`, dnsmasq and curl.
+//! The recipes of `docs/guides/proxies.md` as they are printed, with the real programs.
 //!
 //! The proxies run on the machine 1. Each instance answers with its own address.
 
@@ -15,6 +15,7 @@ use std::{
     thread,
 };
 
+use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use test_support::{
     Process,
@@ -26,6 +27,7 @@ use test_support::{
 
 use crate::harness::{
     clients::metric,
+    dns::ask_for,
     host::{BASIC, Host, Launch, built, copy, private_directory},
     lab::{self, Lab},
     recipe,
@@ -63,7 +65,7 @@ fn block(language: &str, number: usize, replacements: &[(&str, &str)]) -> String
 
 fn start_daemon(lab: &Lab, machine: usize, config: &str) -> Host {
     // The default rides out no pause of a busy machine.
-    let config = config.replace("\"10.0.0.", "\"10.77.0.") + "[failure_detector]\ntimeout = \"2s\"";
+    let config = config.replace("\"10.0.0.", "\"10.77.0.") + "[failure_detector]\ntimeout = \"2s\"\n";
     Host::start(Launch {
         config,
         plugins: lab.plugins().to_owned(),
@@ -105,8 +107,10 @@ fn start_proxies(lab: &Lab, directory: &Path) -> [Process; 2] {
     let nginx = format!(
         "daemon off; master_process off; user root; pid nginx.pid; events {{}} http {{ access_log off; {paths}\n{recipe} }}"
     );
-    let haproxy =
-        format!("global\n maxconn 100\n{}", block("haproxy", 0, &[("mode http", "mode http\n retries 0")]));
+    let haproxy = format!(
+        "global\n maxconn 100\n{}",
+        block("haproxy", 0, &[("option redispatch 1", "retries 0"), (" check resolvers", " resolvers")])
+    );
     [
         start_program(lab, &directory.join("nginx.conf"), &nginx, "nginx -e stderr -p . -c FILE"),
         start_program(lab, &directory.join("haproxy.cfg"), &haproxy, "haproxy -db -f FILE"),
@@ -196,7 +200,8 @@ fn restart_and_isolate(lab: &Lab, load: &Load, watcher: &mut Host, instances: &[
     lab.filter(1, "iif eth0 meta l4proto udp drop\niif eth0 tcp sport 7950 drop");
     watcher.wait_for("the isolation", || (watcher.members()["isolated"] == true).then_some(()));
     assert_eq!(watcher.client().get("/v1/prometheus/targets").unwrap().status(), 503);
-    wait_failed_queries(watcher);
+    assert_eq!(watcher.get("/v1/endpoints/web")["stale"], true);
+    load.wait_servers(instances);
     watcher.terminate();
     watcher.restart();
     wait_failed_queries(watcher);
@@ -272,5 +277,58 @@ fn nginx_haproxy_and_curl_follow_three_instances_and_then_sixty_without_losing_a
             load.wait_addresses(instances[1..].iter().map(|it| it.address).chain(listed));
             assert_eq!(load.take_errors(), [[""; 0]; 2]);
         });
+    });
+}
+
+/// Starts a daemon on the machine 1 that lists nodes of the services `web` and `db`. The function sets their machines.
+fn start_listing<'a>(lab: &'a Lab, directory: &Path) -> (Host, impl Fn(usize) + use<'a>) {
+    copy(&built(BASIC), &lab.plugins().join(BASIC));
+    let file = directory.join("nodes.json");
+    let config = format!(
+        "dns.listen = '127.0.0.1:8600'\ntopologies.t = {{ strategy = 'file', connect = 'none', config.path = {file:?} }}"
+    );
+    let set_active = move |active: usize| {
+        let nodes = [2, 3].into_iter().flat_map(|machine| {
+            let (ip, is_active) = (lab.address(machine), machine == active);
+            let db = json!({ "service": "db", "tags": if is_active { "primary" } else { "replica" } });
+            let web = json!({ "service": if is_active { "web" } else { "other" } });
+            [
+                json!({ "name": format!("db@{ip}"), "attributes": db }),
+                json!({ "name": format!("web@{ip}"), "addresses": [format!("{ip}:8080")], "attributes": web }),
+            ]
+        });
+        write_file(&file, &Value::from_iter(nodes).to_string());
+    };
+    let launch =
+        Launch { config, plugins: lab.plugins().into(), starter: lab.starter(1), ..Launch::default() };
+    (Host::start(launch), set_active)
+}
+
+#[test]
+#[ignore = "make test-real"]
+fn caddy_unbound_and_coredns_follow_the_endpoints() {
+    lab::run(3, |lab| {
+        let directory = private_directory();
+        let (_daemon, set_active) = start_listing(lab, directory.path());
+        let _servers = [2, 3].map(|machine| serve(lab, (lab.address(machine), 8080).into()));
+        let unbound = "server:\n port: 5301\n username: ''\n chroot: ''\n directory: .\n pidfile: ''\n use-syslog: no\n";
+        let [caddy, unbound, coredns] = [
+            ("Caddyfile", block("caddyfile", 0, &[]), "env HOME=. caddy run --config FILE"),
+            ("unbound.conf", format!("{unbound}{}", block("unbound", 0, &[])), "unbound -d -c FILE"),
+            ("Corefile", block("corefile", 0, &[]), "coredns -dns.port 5302 -conf FILE"),
+        ]
+        .map(|(file, config, command)| start_program(lab, &directory.path().join(file), &config, command));
+        for machine in [2, 3, 2] {
+            set_active(machine);
+            let ip = lab.address(machine).to_string();
+            let response = || lab.within(1, || Some(Client::port(8002).get("/").ok()?.into_body()));
+            caddy.wait_for("the instance", || {
+                (0..10).all(|_| response().is_some_and(|it| it.starts_with(&ip))).then_some(())
+            });
+            for (resolver, port) in [(&unbound, 5301), (&coredns, 5302)] {
+                let answer = || lab.within(1, || ask_for(port, "primary.db", RecordType::A));
+                resolver.wait_for("the primary", || (answer() == ip).then_some(()));
+            }
+        }
     });
 }

@@ -519,6 +519,7 @@ fn a_node_with_a_new_address_is_connected_again() {
         t +[a:1.2:1.1] -[]
             0.0 node_updated a:1.2:1.1 up t=up u=up
         t +[a:1.2] -[]
+            0.0 node_updated a:1.2:1.1 up t=up u=up
             0.0 -> tcp disconnect a
             0.0 node_updated a:1.2:1.1 up t=down u=up: it was disconnected
             0.0 -> tcp connect a:1.2

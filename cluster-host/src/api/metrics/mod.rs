@@ -20,7 +20,13 @@ use self::{
     topology_view::{StateCounts, TopologyGauges},
 };
 use super::Backend;
-use crate::{platform::resident_bytes, state::StateHealth, status::by_service};
+use crate::{
+    clock,
+    endpoints::{Instances, select, service_names},
+    platform::resident_bytes,
+    state::StateHealth,
+    status::by_service,
+};
 
 /// Content type of [`exposition`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -158,6 +164,16 @@ fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snap
         }
     }
     metrics.gauge("cluster_service_instances", "Members with the attribute service, by state.", samples);
+    let names = service_names(snapshot);
+    let samples = names.iter().take(TOPOLOGIES_MAX).map(|name| {
+        let selected = select(snapshot, Instances::Service(&name.as_str().into()), clock::now().wall);
+        ([("cluster", cluster), ("service", name.as_str())], flag(selected.map_or(true, |it| it.is_stale)))
+    });
+    metrics.gauge(
+        "cluster_service_stale",
+        "1 if the endpoints of the service are stale or unknown.",
+        samples,
+    );
 }
 
 fn add_topologies(

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use cluster_client::{
-    Daemon, EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync, Target,
-    Topologies, UpdatedNode,
+    Daemon, Endpoints, EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync,
+    Target, Topologies, UpdatedNode,
 };
 use cluster_core::{Explanation, MemberState, NODE_NAME_CHARS_MAX, NodeName};
 use schemars::{JsonSchema, generate::SchemaSettings};
@@ -34,6 +34,7 @@ fn document() -> Value {
         .map(|kind| format!("urn:problem-type:cluster-host:{}", kind.as_str()))
         .collect();
     components["Problem"]["properties"]["type"]["enum"] = json!(kinds);
+    components.values_mut().for_each(simplify);
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -58,6 +59,28 @@ fn document() -> Value {
             },
         },
     })
+}
+
+/// Replaces two forms that openapi-python-client 0.29.1 cannot use: a choice of constants, and a default outside an
+/// enum.
+fn simplify(schema: &mut Value) {
+    let Some(object) = schema.as_object_mut() else { return };
+    if object.contains_key("enum") {
+        object.remove("default");
+    }
+    if let Some(Value::Array(choices)) = object.get("oneOf").cloned()
+        && choices.iter().all(|choice| choice["const"].is_string())
+    {
+        let text = |value: &Value| value.as_str().unwrap().replace('\n', " ");
+        let lines =
+            choices.iter().map(|it| format!("- `{}`: {}", text(&it["const"]), text(&it["description"])));
+        object["description"] =
+            format!("{}\n\n{}", text(&object["description"]), Vec::from_iter(lines).join("\n")).into();
+        object.remove("oneOf");
+        object.insert("type".into(), "string".into());
+        object.insert("enum".into(), choices.iter().map(|choice| choice["const"].clone()).collect());
+    }
+    object.values_mut().for_each(simplify);
 }
 
 struct Schemas(schemars::SchemaGenerator);
@@ -131,6 +154,7 @@ fn paths(schemas: &mut Schemas) -> Value {
     let content = schemas.json::<Forgotten>();
     paths["/v1/members/{name}/forget"]["post"] =
         schemas.operation("forget", "Remove a node that no strategy reports any more.", &name, &content);
+    paths["/v1/endpoints/{service}"]["get"] = endpoints(schemas);
     paths["/v1/events"]["get"] = events(schemas);
     let content = schemas.json::<Topologies>();
     paths["/v1/topologies"]["get"] = schemas.operation(
@@ -163,6 +187,25 @@ fn paths(schemas: &mut Schemas) -> Value {
     let content = json!({ "application/json": { "schema": { "type": "object" } } });
     paths["/v1/openapi.json"]["get"] = schemas.operation("openapi", "Return this document.", &none, &content);
     paths
+}
+
+fn endpoints(schemas: &mut Schemas) -> Value {
+    let parameters = json!([
+        { "name": "service", "in": "path", "required": true, "schema": { "type": "string" }, "description": "Name of the service." },
+        query("tag", &json!({ "type": "string" }), "Return only instances with this word in their attribute tags."),
+        query("follow", &json!({ "type": "boolean", "default": false }), "Whether to send each change as an event."),
+    ]);
+    let mut content = schemas.json::<Endpoints>();
+    content["text/event-stream"] = json!({
+        "schema": { "type": "string", "description": "Server-sent events: endpoints with the list, or unknown with a problem." },
+        "x-data": { "oneOf": [schemas.0.subschema_for::<Endpoints>(), schemas.0.subschema_for::<Problem>()] },
+    });
+    schemas.operation(
+        "endpoints",
+        "List the instances of a service that should receive requests.",
+        &parameters,
+        &content,
+    )
 }
 
 fn targets(schemas: &mut Schemas) -> Value {
@@ -250,7 +293,8 @@ async fn document_has_the_same_routes_and_methods_as_the_server() {
     let mut served = BTreeSet::new();
     for (path, _) in routes::routes() {
         for method in METHODS {
-            let line = format!("{method} {} HTTP/1.0", path.replace("{name}", "n1@h"));
+            let line =
+                format!("{method} {} HTTP/1.0", path.replace("{name}", "n1@h").replace("{service}", "web"));
             let wait =
                 if path == "/v1/events" { line.replace("events", "events?follow=false") } else { line };
             if !raw(&server, &[&wait]).await.starts_with("HTTP/1.0 405 ") {

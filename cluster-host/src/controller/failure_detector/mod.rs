@@ -1,5 +1,6 @@
 //! Runs the failure detector of `cluster-detector` with sockets and the clock.
 
+mod address_tests;
 mod guard;
 mod hosts;
 mod network;
@@ -9,8 +10,8 @@ mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    sync::Arc,
+    net::{IpAddr, SocketAddr},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -25,6 +26,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::paths::test_paths;
 use self::{
+    address_tests::AddressTests,
     guard::GuardRuntime,
     hosts::Hosts,
     network::{BATCH_DATAGRAMS_MAX, Network},
@@ -62,6 +64,7 @@ pub(crate) struct FailureDetector {
     /// `None` without `disconnect_after`.
     guard: Option<GuardRuntime>,
     hosts: Hosts,
+    address_tests: AddressTests,
     /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
     restored: BTreeMap<NodeName, Option<u64>>,
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
@@ -76,6 +79,15 @@ pub(crate) struct FailureDetector {
     unsupported: BTreeSet<SocketAddr>,
     has_secret_error: bool,
     counters: Arc<Counters>,
+}
+
+/// Results for the controller.
+#[derive(Debug, Default)]
+pub(super) struct Results {
+    pub(super) observations: Vec<(NodeName, Observation)>,
+    /// Attempts to connect, each with the permission of the guard.
+    pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
+    pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
 }
 
 impl FailureDetector {
@@ -102,6 +114,7 @@ impl FailureDetector {
             detector: None,
             guard: config.disconnect_after.map(|after| GuardRuntime::new(after.get())),
             hosts: Hosts::default(),
+            address_tests: AddressTests::default(),
             restored: BTreeMap::new(),
             port_tests: JoinSet::new(),
             observations: Vec::new(),
@@ -195,10 +208,12 @@ impl FailureDetector {
                     detector.report_again(name, clock::now().instant);
                 }
             }
+            self.address_tests.set_member(member);
             self.hosts.set_member(member, membership.heartbeat_source(name));
             self.locate(name);
         } else {
             self.restored.remove(name);
+            self.address_tests.remove(name);
             self.end_wait(name);
             self.set_unlisted(name);
         }
@@ -290,14 +305,18 @@ impl FailureDetector {
         }
     }
 
-    /// Runs until there are results, or attempts to connect that are decided. It is cancel safe.
-    pub(super) async fn next(&mut self) -> (Vec<(NodeName, Observation)>, Vec<(Effect, Result<(), Reason>)>) {
+    /// Runs until there are results. It is cancel safe.
+    pub(super) async fn next(&mut self) -> Results {
         loop {
             self.flush();
             let dials =
                 self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
             if !self.observations.is_empty() || !dials.is_empty() {
-                return (std::mem::take(&mut self.observations), dials);
+                return Results {
+                    observations: std::mem::take(&mut self.observations),
+                    dials,
+                    unreachable_hosts: None,
+                };
             }
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
                 let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
@@ -309,6 +328,7 @@ impl FailureDetector {
                 () = sleep_until(due.into()) => {}
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
+                Some(hosts) = self.address_tests.next() => return Results { unreachable_hosts: Some(hosts), ..Results::default() },
                 name = self.hosts.next() => self.locate(&name),
                 Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
             }
@@ -331,6 +351,9 @@ impl FailureDetector {
                     detector.handle_backlog(BATCH_DATAGRAMS_MAX, now);
                 } else {
                     detector.handle_timeout(now);
+                }
+                if self.counters.serves_endpoints.load(Relaxed) {
+                    self.address_tests.start_due(detector, now);
                 }
                 if let (Some(runtime), Some(test)) = (&mut self.guard, test) {
                     runtime.guard.handle_test(detector, test, now);
@@ -378,6 +401,11 @@ impl FailureDetector {
                 Output::Observed(name, observation) => {
                     if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
                         runtime.guard.handle_conclusion(detector, observation.liveness());
+                    }
+                    if let Observation::Alive(_) = observation
+                        && let Some(address) = self.detector.as_ref().and_then(|it| it.address(&name))
+                    {
+                        self.address_tests.handle_answer(&name, address);
                     }
                     if self.hosts.member(&name).is_some() {
                         self.observations.push((name, observation));

@@ -170,20 +170,22 @@ fn up_means_that_the_application_works_with_dns() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_example_programs_follow_the_members_through_idle_times_and_restarts() {
+fn the_example_programs_follow_the_endpoints_through_idle_times_and_restarts() {
     let (plugins, port) = (Plugins::with(&[GOSSIP]), free_port());
     let [_first, _, _, mut observer] = start_daemons(&plugins, &gossip(), port);
     observer.members();
-    let followers = [(PYTHON, "members.py"), ("node", "members.mjs")].map(|(program, file)| {
-        Process::start(tied(program).arg(source("examples/follow").join(file)).arg(observer.socket()))
+    let followers = [(PYTHON, "endpoints.py"), ("node", "endpoints.mjs")].map(|(program, file)| {
+        Process::start(
+            tied(program).arg(source("examples/follow").join(file)).arg(observer.socket()).arg("t"),
+        )
     });
-    let wait_last = |numbers: &[usize]| {
-        let expected = format!("up: {}\n", numbers.iter().copied().map(name).collect::<Vec<_>>().join(" "));
+    let wait_last = |addresses: &str| {
+        let expected = format!("endpoints: {addresses}\n");
         followers
             .iter()
             .for_each(|it| it.wait_for(&expected, || it.log().ends_with(&expected).then_some(())));
     };
-    wait_last(&[4]);
+    wait_last("127.0.0.4");
     // Three comments of the daemon take longer than the time-out of httpx, 5 s.
     let lines = std::io::BufRead::lines(observer.client().stream("/v1/events").unwrap());
     assert_eq!(lines.map(Result::unwrap).filter(|line| line.starts_with(':')).take(3).count(), 3);
@@ -191,5 +193,5 @@ fn the_example_programs_follow_the_members_through_idle_times_and_restarts() {
     observer.kill();
     observer.restart_with_state();
     let _server = Server::start(1, port);
-    wait_last(&[1, 4]);
+    wait_last(&format!("127.0.0.1:{port} 127.0.0.4"));
 }

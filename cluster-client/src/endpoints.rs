@@ -1,0 +1,63 @@
+//! Endpoints of a service: the instances that should receive its requests.
+
+use cluster_core::{Attributes, NodeName};
+#[cfg(feature = "schemars")]
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::url::encode;
+
+/// Selection of instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`. Case is ignored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceQuery {
+    /// Attribute `service` of the instances. For members without it, the name of a topology.
+    pub service: String,
+    /// Word in their attribute `tags`, which is separated by commas. With a tag, the endpoints are never stale.
+    pub tag: Option<String>,
+}
+
+/// Response of `/v1/endpoints/SERVICE`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct Endpoints {
+    /// Whether some endpoints are only the last known ones: they are lost, or were saved before a restart of the daemon.
+    pub stale: bool,
+    /// Whether the daemon reaches no other member. Other daemons may then have a very different list.
+    pub isolated: bool,
+    /// Endpoints in the order of their nodes. If the list is empty, the service has no usable instance.
+    pub endpoints: Vec<Endpoint>,
+}
+
+/// An instance that should receive requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct Endpoint {
+    /// Name of the node.
+    pub node: NodeName,
+    /// Its first working address with a port, as `host:port`. If no address has a port, only a host.
+    pub address: String,
+    /// Its attributes.
+    pub attributes: Attributes,
+}
+
+impl ServiceQuery {
+    /// Selects only the instances with a tag.
+    #[must_use]
+    pub fn with_tag(self, tag: &str) -> Self {
+        Self { tag: Some(tag.to_owned()), ..self }
+    }
+
+    pub(crate) fn path(&self, follow: bool) -> String {
+        let tag = self.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
+        format!("/v1/endpoints/{}?follow={follow}{tag}", encode(&self.service))
+    }
+}
+
+impl From<&str> for ServiceQuery {
+    fn from(service: &str) -> Self {
+        Self { service: service.to_owned(), tag: None }
+    }
+}

@@ -1,0 +1,87 @@
+//! Endpoints of a service, across restarts of the daemon.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::{
+    Stream, StreamExt as _,
+    stream::{self, BoxStream},
+};
+use reqwest::StatusCode;
+use tokio::time::sleep;
+
+use crate::{
+    endpoints::{Endpoints, ServiceQuery},
+    error::Error,
+    http::{EventStream, HttpClient, lost, rejected},
+};
+
+/// Wait before an attempt to reconnect. It does not grow, because the caller uses old endpoints meanwhile.
+const RETRY: Duration = Duration::from_millis(500);
+
+/// Stream of the endpoints of a service, from [`Client::follow`](crate::Client::follow).
+///
+/// Each list is complete, and replaces the previous one. **After an error, keep the last list.** The endpoints are
+/// unknown then, or the daemon restarts. The stream ends only after an error that is not
+/// [transient](Error::is_transient).
+pub struct Follower(BoxStream<'static, Result<Endpoints, Error>>);
+
+struct Connection {
+    http: HttpClient,
+    path: String,
+    stream: Option<EventStream>,
+    wait: Duration,
+}
+
+impl Follower {
+    pub(crate) fn new(http: HttpClient, query: &ServiceQuery) -> Self {
+        let connection = Connection { http, path: query.path(true), stream: None, wait: Duration::ZERO };
+        let lists = stream::unfold(Some(connection), |connection| async {
+            let mut connection = connection?;
+            let result = connection.next().await;
+            let continues = result.as_ref().err().is_none_or(Error::is_transient);
+            Some((result, continues.then_some(connection)))
+        });
+        Self(lists.fuse().boxed())
+    }
+}
+
+impl Connection {
+    async fn next(&mut self) -> Result<Endpoints, Error> {
+        let mut stream = if let Some(stream) = self.stream.take() {
+            stream
+        } else {
+            sleep(std::mem::replace(&mut self.wait, RETRY)).await;
+            self.http.open_stream(&self.path).await?
+        };
+        while let Some(message) = stream.next_message().await? {
+            let result = match message.kind.as_str() {
+                "endpoints" => serde_json::from_str(&message.data).map_err(Error::unexpected_response),
+                "unknown" => Err(rejected(StatusCode::SERVICE_UNAVAILABLE, message.data.as_bytes())),
+                // A later version may have further events.
+                _ => continue,
+            };
+            self.stream = Some(stream);
+            return result;
+        }
+        Err(lost(&self.http.address).because("the daemon stopped"))
+    }
+}
+
+impl Stream for Follower {
+    type Item = Result<Endpoints, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(cx)
+    }
+}
+
+impl fmt::Debug for Follower {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Follower").finish_non_exhaustive()
+    }
+}

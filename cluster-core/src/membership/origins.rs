@@ -1,0 +1,51 @@
+//! A member merges the reports of its lists with its own description. A restart of the daemon must separate them
+//! again, because each is replaced at its own time.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::{
+    member::{Member, Origins},
+    name::TopologyName,
+    node::Node,
+};
+
+/// Returns the origins for a member with these reports of lists. Returns `None` if it has only one origin.
+pub(super) fn save<'a>(
+    member: &Member,
+    lists: impl Iterator<Item = (&'a TopologyName, &'a Node)> + Clone,
+    description: Option<&Node>,
+) -> Option<Arc<Origins>> {
+    lists.clone().next()?;
+    let addresses = |node: &Node| Vec::from_iter(node.addresses().map(str::to_owned));
+    let is_listed = |key| lists.clone().any(|(_, node)| node.attributes().any(|(other, _)| other == key));
+    let own_keys = description.into_iter().flat_map(Node::attributes).map(|(key, _)| key);
+    let partial = lists.clone().filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
+    let origins = Origins {
+        listed_addresses: BTreeMap::from_iter(partial.map(|(name, node)| (name.clone(), addresses(node)))),
+        own_addresses: description.map(addresses).unwrap_or_default(),
+        own_attributes: own_keys.filter(|key| !is_listed(*key)).map(str::to_owned).collect(),
+    };
+    (origins != Origins::default()).then(|| Arc::new(origins))
+}
+
+/// Returns a saved member as the list of a topology has reported it.
+pub(super) fn listed(member: &Member, topology: &TopologyName) -> Node {
+    let origins = member.evidence.origins.clone().unwrap_or_default();
+    let addresses = origins.listed_addresses.get(topology).map_or(&*member.addresses, Vec::as_slice);
+    node(member, addresses, |key| !origins.own_attributes.iter().any(|own| own == key))
+}
+
+/// Returns a saved member as it has described itself. `is_listed` is whether only lists report it.
+pub(super) fn described(member: &Member, is_listed: bool) -> Node {
+    match &member.evidence.origins {
+        Some(it) => node(member, &it.own_addresses, |key| it.own_attributes.iter().any(|own| own == key)),
+        None if is_listed => node(member, &[], |_| false),
+        None => node(member, &member.addresses, |_| true),
+    }
+}
+
+fn node(member: &Member, addresses: &[String], has_attribute: impl Fn(&str) -> bool) -> Node {
+    let node = addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
+    let node = node.with_attributes(member.attributes.iter().filter(|(key, _)| has_attribute(key)));
+    member.incarnation.into_iter().fold(node, Node::with_incarnation)
+}

@@ -1,0 +1,58 @@
+//! A restart of the daemon changes no target.
+
+use proptest::prelude::*;
+
+use super::{
+    scenario::{Connect, Scenario},
+    script::name,
+};
+use crate::Liveness;
+
+#[derive(Debug, Clone)]
+enum Step {
+    List(String),
+    Answer(String),
+    /// The daemon of the node ends, and its connection stays.
+    Stop,
+    Restart,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        "a(:x|:y)?(:z)?".prop_map(Step::List),
+        "a/1(:x|:y)?(:w)?(~1|~2)?".prop_map(Step::Answer),
+        Just(Step::Stop),
+        Just(Step::Restart),
+    ]
+}
+
+/// Returns the addresses that are dialled and served, and the attributes.
+fn targets(cluster: &Scenario) -> String {
+    let (membership, node) = (&cluster.membership, name("a"));
+    let dialled =
+        membership.connectors.values().filter_map(|it| Some(it.connections().get(&node)?.addresses()));
+    let member = &membership.members[&node];
+    format!("{:?} {:?} {:?}", Vec::from_iter(dialled), member.addresses, member.attributes)
+}
+
+proptest! {
+    #[test]
+    fn a_restarted_daemon_dials_and_serves_the_same_addresses_as_one_that_ran_on(
+        connect in prop::sample::select(vec![Connect::Tcp, Connect::Beam]),
+        steps in prop::collection::vec(step(), 1..12),
+    ) {
+        let mut daemons = [(); 2].map(|()| Scenario::with_detector(connect, false, "a/1"));
+        for step in steps {
+            for (daemon, restarts) in daemons.iter_mut().zip([false, true]) {
+                match &step {
+                    Step::List(list) => daemon.list(list),
+                    Step::Answer(description) => daemon.answer_probes(description),
+                    Step::Stop => daemon.conclude("a/1", Liveness::Stopped),
+                    Step::Restart if restarts => daemon.restart(),
+                    Step::Restart => {}
+                }
+            }
+            prop_assert_eq!(targets(&daemons[0]), targets(&daemons[1]));
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The endpoints of a service, as server-sent events.
+
+use std::{convert::Infallible, task::Poll, time::Duration};
+
+use axum::body::Body;
+use cluster_client::Endpoints;
+use futures_util::{Stream, StreamExt as _, stream};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{MissedTickBehavior, interval},
+};
+
+use super::{connections::Shutdown, problem::Problem};
+use crate::status::Unknown;
+
+/// Sends each result as an event `endpoints` or `unknown`, and comments in between, until the server stops.
+pub(super) fn body(
+    results: impl Stream<Item = Result<Endpoints, Unknown>> + Send + 'static,
+    shutdown: Shutdown,
+    keep_alive: Duration,
+    permit: OwnedSemaphorePermit,
+) -> Body {
+    let (mut events, mut keep_alive) = (results.map(event).boxed(), interval(keep_alive));
+    keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let chunks = stream::poll_fn(move |cx| {
+        let _held_until_the_end = &permit;
+        // `Connection::serve` waits for the shutdown, and then polls this stream.
+        if shutdown.has_changed().is_err() {
+            return Poll::Ready(None);
+        }
+        match events.poll_next_unpin(cx) {
+            Poll::Pending => keep_alive.poll_tick(cx).map(|_| Some(":\n\n".to_owned())),
+            event @ Poll::Ready(_) => event,
+        }
+    });
+    Body::from_stream(chunks.map(Ok::<_, Infallible>))
+}
+
+fn event(result: Result<Endpoints, Unknown>) -> String {
+    let (kind, data) = match result {
+        Ok(endpoints) => ("endpoints", serde_json::to_string(&endpoints)),
+        Err(unknown) => ("unknown", serde_json::to_string(&Problem::from(unknown).json(None))),
+    };
+    format!("event: {kind}\ndata: {}\n\n", data.unwrap_or_default())
+}

@@ -1,0 +1,45 @@
+//! Endpoints of a running daemon, in the form of the API.
+
+use std::time::Duration;
+
+use cluster_client::{Endpoint, Endpoints, ServiceQuery};
+use cluster_core::{EventLog, Start};
+use futures_util::{Stream, stream};
+use tokio::time::timeout;
+
+use super::rules::{Instances, select};
+use crate::{clock, net::host_and_port, status::Unknown};
+
+/// Longest delay of a change without an event, such as the end of a time limit.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns the current endpoints.
+pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
+    let (_, snapshot) = log.snapshot();
+    let selected = select(&snapshot, Instances::Service(query), clock::now().wall)?;
+    let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
+        let address = addresses.into_iter().min_by_key(|address| host_and_port(address).1.is_none())?;
+        Some(Endpoint {
+            node: member.name.clone(),
+            address: address.to_owned(),
+            attributes: member.attributes.clone(),
+        })
+    });
+    Ok(Endpoints { stale: selected.is_stale, isolated: snapshot.is_isolated, endpoints: endpoints.collect() })
+}
+
+/// Returns the current result, and then each different one, until the log ends. A slow reader skips results.
+pub(crate) fn follow(log: EventLog, query: ServiceQuery) -> impl Stream<Item = Result<Endpoints, Unknown>> {
+    stream::unfold((log, query, None), |(log, query, last)| async move {
+        loop {
+            let mut events = log.subscribe(Start::Now);
+            let result = current(&log, &query);
+            if last.as_ref() != Some(&result) {
+                return Some((result.clone(), (log, query, Some(result))));
+            }
+            if let Ok(None) = timeout(REFRESH_INTERVAL, events.next()).await {
+                return None;
+            }
+        }
+    })
+}

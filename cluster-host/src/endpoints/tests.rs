@@ -1,0 +1,243 @@
+//! The rules of "Endpoints" in `docs/guides/proxies.md`, with a real membership of a list, in virtual time.
+
+use std::time::Duration;
+
+use cluster_client::{MemberFilter, ServiceQuery};
+use cluster_core::{
+    Liveness::{self, Frozen, Stopped, Unreachable},
+    Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
+    membership::{MembershipOptions, TopologySpec},
+};
+
+use super::{Instances, select};
+use crate::{clock, status::Unknown};
+
+/// The first letter of a node is its service, and the digit is its machine.
+const ALL: &str = "d1 d2 w3 w4";
+
+struct Daemon {
+    membership: Membership,
+    now: Now,
+}
+
+fn name(text: &str) -> NodeName {
+    format!("{text}@10.0.0.{}", text.split_at(1).1).parse().unwrap()
+}
+
+fn node(text: &str) -> Node {
+    Node::new(name(text)).attribute("service", text.split_at(1).0).with_incarnation(1)
+}
+
+fn topology() -> TopologyName {
+    "list".parse().unwrap()
+}
+
+impl Daemon {
+    /// Starts a daemon whose strategy has not answered yet.
+    fn start(local: Option<&str>, saved: Snapshot, now: Now) -> Self {
+        let Snapshot { members, is_isolated, revision, .. } = saved;
+        let options = MembershipOptions { local: local.map(node), members, is_isolated, revision, seed: 0 };
+        let (mut membership, mut spec) = (Membership::new(options, now), TopologySpec::new(topology()));
+        spec.uses_failure_detector = true;
+        membership.add_topology(spec, now);
+        membership.restore([], false, now);
+        membership.strategy_started(&topology(), now);
+        Self { membership, now }
+    }
+
+    fn formed(local: Option<&str>) -> Self {
+        let mut daemon = Self::start(local, Snapshot::default(), clock::now());
+        daemon.list().answer(ALL).wait(100);
+        daemon
+    }
+
+    fn restart(&mut self) -> &mut Self {
+        *self = Self::start(None, self.membership.snapshot(), self.now);
+        self
+    }
+
+    fn list(&mut self) -> &mut Self {
+        let view = View::complete(ALL.split(' ').map(name).map(Node::new));
+        self.membership.handle_report(&topology(), Report::Reset(view), self.now).unwrap();
+        self
+    }
+
+    fn describe(&mut self, node: Node) -> &mut Self {
+        self.membership.handle_observation(&node.name().clone(), Observation::Alive(node), self.now);
+        self
+    }
+
+    fn answer(&mut self, nodes: &str) -> &mut Self {
+        nodes.split(' ').map(node).fold(self, Self::describe)
+    }
+
+    fn lose(&mut self, nodes: &str, conclusion: Liveness) -> &mut Self {
+        let observation = match conclusion {
+            Liveness::Unanswered => Observation::Unanswered,
+            _ => Observation::Dead { conclusion, incarnation: Some(1) },
+        };
+        for node in nodes.split(' ') {
+            self.membership.handle_observation(&name(node), observation.clone(), self.now);
+        }
+        self
+    }
+
+    fn wait(&mut self, seconds: u64) -> &mut Self {
+        let time = Duration::from_secs(seconds);
+        self.now = Now { instant: self.now.instant + time, wall: self.now.wall + time };
+        self.membership.handle_timeout(self.now);
+        self
+    }
+
+    /// Compares the first address of each endpoint, without `10.0.0.`.
+    #[track_caller]
+    fn check(&mut self, query: impl Into<ServiceQuery>, expected: &str) -> &mut Self {
+        let snapshot = self.membership.snapshot();
+        let actual = select(&snapshot, Instances::Service(&query.into()), self.now.wall).map(|selected| {
+            let hosts =
+                selected.endpoints.iter().map(|(_, addresses)| addresses[0].trim_start_matches("10.0.0."));
+            Vec::from_iter(hosts.chain(selected.is_stale.then_some("stale"))).join(" ")
+        });
+        assert_eq!(actual.as_deref().unwrap_or("unknown"), expected);
+        self
+    }
+}
+
+#[test]
+fn the_last_lost_instances_stay_for_30_s() {
+    for conclusion in [Unreachable, Frozen] {
+        Daemon::formed(None)
+            .lose("d1 d2", conclusion)
+            .wait(29)
+            .check("d", "1 2 stale")
+            .wait(1)
+            .check("d", "");
+        let mut daemon = Daemon::formed(None);
+        daemon.lose("d1", conclusion).check("d", "2").wait(15).lose("d2", conclusion).check("d", "2 stale");
+    }
+    Daemon::formed(None).lose("d1 d2", Stopped).check("d", "");
+}
+
+#[test]
+fn an_instance_that_drains_has_left_or_fails_its_check_is_never_an_endpoint() {
+    for described in [node("d1").with_leaving(), node("d1").with_left(), node("d1").with_failure("503")] {
+        let mut daemon = Daemon::formed(None);
+        daemon.describe(described.clone()).check("d", "2");
+        daemon
+            .lose("d1 d2", Unreachable)
+            .check("d", "2 stale")
+            .lose("w3 w4", Unreachable)
+            .check("d", "2 stale");
+        daemon.restart().check("d", "2 stale");
+        let mut daemon = Daemon::formed(None);
+        daemon.lose("d2", Stopped).lose("d1", Unreachable).answer("d1").lose("d1", Unreachable);
+        daemon.describe(described).check("d", "");
+    }
+}
+
+#[test]
+fn a_damped_instance_is_used_only_if_no_other_is_up() {
+    let mut daemon = Daemon::formed(None);
+    daemon.lose("d1", Unreachable).answer("d1").wait(5).lose("d1", Unreachable).answer("d1").check("d", "2");
+    daemon.wait(2).lose("d2", Unreachable).check("d", "1");
+}
+
+#[test]
+fn machines_that_are_lost_together_do_not_flap() {
+    let mut daemon = Daemon::formed(None);
+    for _failover in 0..3 {
+        daemon.lose("d2 w4", Unreachable).wait(3).answer("d2 w4").check("d", "1 2").check("w", "3 4").wait(5);
+    }
+}
+
+#[test]
+fn an_isolated_daemon_returns_its_last_endpoints_for_five_minutes() {
+    let mut daemon = Daemon::formed(None);
+    daemon
+        .lose("d1", Unreachable)
+        .wait(20)
+        .lose("d2 w3 w4", Unreachable)
+        .wait(100)
+        .restart()
+        .list()
+        .wait(199);
+    daemon
+        .check("d", "2 stale")
+        .check("w", "3 4 stale")
+        .check("other", "unknown")
+        .wait(1)
+        .check("w", "unknown");
+    Daemon::formed(Some("w3")).lose("d1 d2 w4", Unreachable).check("w", "3").check("d", "1 2 stale");
+}
+
+#[test]
+fn the_end_of_an_isolation_neither_drops_a_living_instance_nor_adds_a_dead_one() {
+    let mut daemon = Daemon::formed(None);
+    daemon.lose("d1", Unreachable).wait(20).lose("d2 w3 w4", Unreachable).wait(60);
+    daemon.answer("w3").check("w", "3 4 stale").check("d", "2 stale");
+    daemon.answer("d2").check("d", "2").wait(1).check("w", "3");
+}
+
+#[test]
+fn each_loss_that_begins_an_isolation_is_marked() {
+    let mut daemon = Daemon::formed(None);
+    drop(daemon.membership.take_events());
+    let events = daemon.lose(ALL, Unreachable).membership.take_events();
+    assert_eq!(Vec::from_iter(events.iter().map(|event| event.is_isolated)), [true; 4]);
+}
+
+#[test]
+fn a_new_daemon_returns_no_partial_list() {
+    for local in [None, Some("w3")] {
+        let mut daemon = Daemon::start(local, Snapshot::default(), clock::now());
+        daemon.check("w", "unknown").list().check("w", "unknown").check("d", "unknown");
+        daemon.answer("d1 w3").check("w", "unknown").check("d", "unknown");
+        daemon.answer("d2 w4").check("w", "3 4").check("d", "1 2").check("other", "");
+    }
+    let mut first = Daemon::start(Some("w3"), Snapshot::default(), clock::now());
+    first.list().lose("d1 d2 w4", Liveness::Unanswered).check("w", "3");
+}
+
+#[test]
+fn a_watcher_that_reaches_no_instance_after_its_start_has_its_saved_endpoints_or_none() {
+    let mut daemon = Daemon::formed(None);
+    daemon
+        .restart()
+        .check("w", "3 4 stale")
+        .list()
+        .lose(ALL, Liveness::Unanswered)
+        .wait(200)
+        .check("w", "3 4 stale");
+    let mut daemon = Daemon::start(None, Snapshot::default(), clock::now());
+    daemon.list().lose(ALL, Liveness::Unanswered).wait(20).check("w", "unknown");
+    daemon.answer("d1 d2").wait(20).check("w", "unknown").check("d", "1 2");
+    let mut filter = MemberFilter::default();
+    filter.add("attribute", "service=w").unwrap();
+    assert!(Unknown::of_filter(&daemon.membership.snapshot(), &filter, daemon.now.wall).is_some());
+}
+
+#[test]
+fn a_tag_never_selects_a_lost_or_saved_instance() {
+    let (primary, tagged) =
+        (|| ServiceQuery::from("d").with_tag("primary"), |it| node(it).attribute("tags", "a, Primary"));
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(tagged("d1")).check(primary(), "1").restart().check(primary(), "unknown");
+    // The list has not answered, and its saved report must not hide the new tags.
+    daemon.answer(ALL).describe(tagged("d2")).check(primary(), "2").list().wait(10);
+    daemon.lose("d2", Unreachable).check(primary(), "").lose("d1 w3 w4", Unreachable).check(primary(), "");
+}
+
+#[test]
+fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(node("d1").address("10.0.0.1").address("10.1.0.1"));
+    for (node, service, expected) in [("d1", "d", "10.1.0.1 2"), ("w3", "w", "4"), ("w4", "w", "3 4 stale")] {
+        daemon.membership.set_unreachable_hosts(
+            &name(node),
+            &[name(node).host().parse().unwrap()],
+            daemon.now,
+        );
+        daemon.check(service, expected);
+    }
+    daemon.restart().check("d", "10.1.0.1 2 stale");
+}
