@@ -384,7 +384,7 @@ fn a_node_that_is_not_present_only_receives() {
     let net = Net::new(13);
     let away = || node("a@127.0.0.1", 1).with_present(false);
     let host = net.start(away());
-    host.wait_for_log("the local node is not part of the cluster: gossip only receives").unwrap();
+    host.wait_for_log("gossip only receives until the local node is part of the cluster").unwrap();
     let other = net.frequent().start(node("other@127.0.0.1", 1));
     wait_for_node(&host, "other@127.0.0.1");
     assert!(other.reports().iter().all(|report| changes(report).upserts.is_empty()));

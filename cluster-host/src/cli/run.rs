@@ -2,7 +2,9 @@
 
 use std::{
     ffi::OsString,
+    net::{SocketAddr, UdpSocket},
     path::{Path, PathBuf},
+    pin::pin,
     process::ExitCode,
     sync::Arc,
     time::Duration,
@@ -11,6 +13,7 @@ use std::{
 use anyhow::Context as _;
 use cluster_client::default_socket;
 use cluster_plugin::PluginRegistry;
+use futures_util::FutureExt as _;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::JoinSet,
@@ -25,14 +28,19 @@ use super::{
     stdio::{self, ParentExit, StartMessage},
 };
 use crate::{
-    config::{self, ApiConfig, Diagnostic, DiagnosticOrigin, LoadedConfig},
-    host::{Host, HostBuilder, systemd::SystemdNotifier},
+    config::{
+        self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig,
+        installation::{COPY_HELP, Copied, copied},
+    },
+    host::{Host, HostBuilder, HostHandle, systemd::SystemdNotifier},
     net::{ListenAddress, ListenError, Listener},
     platform,
 };
 
 /// Time between two searches for the address of the machine.
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two tests whether the machine still has that address.
+const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until it receives a signal to stop.
@@ -55,7 +63,8 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
         let prepared = match start {
             Some(StartMessage { check: true, config, optional, .. }) => {
                 let errors = stdio::start::load(config, optional, &mut registry).err();
-                return Ok(stdio::start::send_errors(&errors.unwrap_or_default())?);
+                stdio::start::send_errors(&errors.unwrap_or_default())?;
+                return Ok(Exit::Success);
             }
             start => prepare(args, start, registry)?,
         };
@@ -63,7 +72,7 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
         runtime.block_on(serve(args, prepared))
     });
     match ended {
-        Ok(()) => Exit::Success.into(),
+        Ok(exit) => exit.into(),
         Err(error) => {
             if args.stdio {
                 logging::send_log(Level::ERROR, &format!("{error:#}"));
@@ -84,6 +93,8 @@ struct Prepared {
     watch: bool,
     /// Whether the parent process makes the connections.
     has_own_connections: bool,
+    /// Address of the node, if it comes from an interface of the machine.
+    derived_address: Option<SocketAddr>,
 }
 
 /// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
@@ -103,14 +114,11 @@ fn prepare(
     for warning in config::warnings(&loaded) {
         warn!(details = %warning, "configuration warning");
     }
+    check_instance(args, &loaded)?;
+    let derived =
+        loaded.config.node.as_ref().filter(|it| it.port.is_some() && !loaded.is_written("node.addresses"));
+    let derived_address = derived.and_then(|node| node.addresses.first()?.parse().ok());
     let config = loaded.config;
-    if let (Some(instance), Some(service)) =
-        (&args.instance, config.node.as_ref().and_then(|it| it.service.as_ref()))
-        && !instance.to_string().starts_with(service)
-    {
-        let help = "if this file is a copy, set its `service` and `port` in [node]";
-        warn!(%instance, service, help, "instance announces a service with another name");
-    }
     let api = bind_api(args, &config.api)?;
     let probes = args.probe_listen.as_ref().or(config.api.probe_listen.as_ref());
     let probes = probes.map(Listener::bind_probes).transpose()?;
@@ -139,7 +147,39 @@ fn prepare(
         Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
         None => builder.sidecar(),
     };
-    Ok(Prepared { builder, addresses, watch, has_own_connections })
+    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address })
+}
+
+/// Finds a file that was copied for a second service, and still describes the first one.
+fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
+    if let Some(instance) = &args.instance
+        && let Some(service) = loaded.config.node.as_ref().and_then(|it| it.service.as_ref())
+        && !instance.to_string().starts_with(service)
+    {
+        if copied(loaded) == Some(Copied::Name) {
+            anyhow::bail!(
+                "the instance {instance} would replace the node of the service {service}; {COPY_HELP}"
+            );
+        }
+        warn!(%instance, service, help = COPY_HELP, "instance announces a service with another name");
+    }
+    Ok(())
+}
+
+/// Waits until the machine has another address instead of the derived one. Returns `None` without such an address.
+async fn address_change(file: Option<&Path>, derived: Option<SocketAddr>) -> Option<()> {
+    let (file, old) = file.zip(derived)?;
+    loop {
+        tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
+        if UdpSocket::bind((old.ip(), 0)).is_err()
+            && let Ok(loaded) = Config::load(file, &|name| std::env::var(name).ok())
+            && let Ok(new) = loaded.config.node?.addresses.first()?.parse::<SocketAddr>()
+            && new.ip() != old.ip()
+        {
+            warn!(%old, %new, help = "start the daemon again, as its systemd unit does", "address of the machine changed");
+            return Some(());
+        }
+    }
 }
 
 /// Reads the configuration. At boot, the address of the machine can arrive later, so this waits for it.
@@ -185,12 +225,13 @@ fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>>
     Ok(listeners)
 }
 
-async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
+async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut quit = signal(SignalKind::quit())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections } = prepared;
+    let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections, derived_address } =
+        prepared;
     let host = builder.start()?;
     let node = host.handle().node();
     info!(
@@ -209,41 +250,38 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
     let notifications = tokio::spawn(async move { follower.follow(&handle).await });
     let mut reloads = JoinSet::new();
     if watch {
-        let handle = host.handle().clone();
-        reloads.spawn(async move {
-            if let Err(error) = handle.reload_on_changes().await {
-                warn!(err = %error, "cannot watch the configuration and the plugins; use cluster-host reload");
-            }
-        });
+        reloads.spawn(reload_on_changes(host.handle().clone()));
     }
-    let (cause, leaves) = loop {
+    let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
+    let (cause, leaves, exit) = loop {
         tokio::select! {
-            // When the system shuts down, SIGTERM follows SIGQUIT immediately.
-            biased;
-            _ = quit.recv() => break ("SIGQUIT", true),
-            _ = terminate.recv() => break ("SIGTERM", false),
-            _ = interrupt.recv() => break ("SIGINT", false),
-            _ = hangup.recv() => {
-                let (handle, notifier) = (host.handle().clone(), Arc::clone(&notifier));
-                reloads.spawn(async move {
-                    notifier.reloading().await;
-                    // The result is logged.
-                    drop(handle.reload().await);
-                    notifier.ready(&handle).await;
-                });
-            }
-            Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
-                // If the application has ended, so have its connections. Otherwise it only restarts the
-                // daemon.
-                Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
-                    host.stop_for_restart().await;
-                    return Ok(());
+                    // When the system shuts down, SIGTERM follows SIGQUIT immediately.
+                    biased;
+                    _ = quit.recv() => break ("SIGQUIT", true, Exit::Success),
+                    _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
+                    _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
+                    Some(()) = &mut moved => break ("another address", true, Exit::Negative),
+                    _ = hangup.recv() => {
+                        let (handle, notifier) = (host.handle().clone(), Arc::clone(&notifier));
+                        reloads.spawn(async move {
+                            notifier.reloading().await;
+                            // The result is logged.
+                            drop(handle.reload().await);
+                            notifier.ready(&handle).await;
+                        });
+                    }
+                    Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
+                        // If the application has ended, so have its connections. Otherwise it only restarts the
+                        // daemon.
+                        Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
+                            host.stop_for_restart().await;
+        return Ok(Exit::Success);
+                        }
+                        _ => break ("the local node leaves", false, Exit::Success),
+                    },
+                    // Removes finished reloads from the set, which would otherwise grow.
+                    Some(_ended) = reloads.join_next() => {}
                 }
-                _ => break ("the local node leaves", false),
-            },
-            // Removes finished reloads from the set, which would otherwise grow.
-            Some(_ended) = reloads.join_next() => {}
-        }
     };
     info!(cause, "stopping");
     reloads.abort_all();
@@ -255,7 +293,13 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<()> {
         host.stop().await;
     }
     info!("stopped");
-    Ok(())
+    Ok(exit)
+}
+
+async fn reload_on_changes(handle: HostHandle) {
+    if let Err(error) = handle.reload_on_changes().await {
+        warn!(err = %error, "cannot watch the configuration and the plugins; use cluster-host reload");
+    }
 }
 
 /// Returns a name for the state of a daemon without a node. Only their files distinguish the watchers of a machine.

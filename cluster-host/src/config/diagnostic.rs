@@ -228,7 +228,7 @@ impl LoadedConfig {
     }
 
     /// Whether the file contains a key.
-    pub(super) fn is_written(&self, path: &str) -> bool {
+    pub(crate) fn is_written(&self, path: &str) -> bool {
         self.spans.0.contains_key(path)
     }
 

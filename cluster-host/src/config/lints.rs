@@ -2,7 +2,10 @@
 
 use super::{
     Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, ReadyConfig, TopologyConfig,
-    node::SERVICE_ATTRIBUTE, secrets::warn_about_secrets, topology,
+    installation::warn_about_installation,
+    node::SERVICE_ATTRIBUTE,
+    secrets::{KEYGEN_HELP, warn_about_secrets},
+    topology,
 };
 use crate::net::{host_and_port, is_loopback_host};
 
@@ -36,6 +39,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     }
     warn_about_local_node(loaded, &mut warn);
     warn_about_service(loaded, &mut warn);
+    warn_about_installation(loaded, &mut warn);
     warn_about_secrets(loaded, &mut warn);
     warn_about_dns(&loaded.config, &mut warn);
     warn_about_hooks(&loaded.config, &mut warn);
@@ -141,6 +145,19 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
                 "gossip does not send the name {name}, so each daemon serves this node under the name of its own topology"
             );
             warn(&path, message, "set `service` in [node]");
+        }
+        let has_key =
+            ["secret", "cookie_file", "cookie_env"].iter().any(|key| topology.config.get(key).is_some());
+        if node.service.is_some()
+            && topology.strategy == "authenticated_gossip"
+            && !has_key
+            && loaded.config.secret.is_empty()
+        {
+            warn(
+                &path,
+                "without `secret`, the key is the Erlang cookie of this user".to_owned(),
+                KEYGEN_HELP,
+            );
         }
         let has_default =
             topology.connect == ConnectConfig::default() && !loaded.is_written(&format!("{path}.connect"));

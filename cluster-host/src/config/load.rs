@@ -247,14 +247,16 @@ impl ConfigParser {
         let Some(Value::Object(node)) = value.get_mut("node") else { return };
         let expansion = short_form::expand(node);
         self.lacks_address = expansion.lacks_address;
-        self.report("node", expansion.errors);
-        if node.contains_key("service")
-            && let Some(Value::Object(topologies)) = value.get_mut("topologies")
-        {
+        let has_service = node.contains_key("service");
+        if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
-                topology.entry("connect").or_insert_with(|| "none".into());
+                expansion.select_interface(topology);
+                if has_service {
+                    topology.entry("connect").or_insert_with(|| "none".into());
+                }
             }
         }
+        self.report("node", expansion.errors);
     }
 
     /// Makes `secret` the default of the failure detector.

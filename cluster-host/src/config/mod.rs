@@ -37,6 +37,7 @@ mod expand;
 mod failure_detector;
 mod hooks;
 mod inline;
+pub(crate) mod installation;
 mod lints;
 mod load;
 mod node;

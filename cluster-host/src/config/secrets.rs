@@ -15,7 +15,8 @@ const SECRET_BYTES_MIN: usize = 16;
 const PUBLISHED: &str = "a long random string";
 /// Options of strategies with a credential that another system has issued.
 const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
-const KEYGEN_HELP: &str = "create a file with 'cluster-host keygen FILE', and write { file = \"FILE\" }";
+pub(super) const KEYGEN_HELP: &str =
+    "create a file with 'cluster-host keygen FILE', and write { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
 /// Returns the secrets that are public, or that are the name of their source.
@@ -29,7 +30,7 @@ pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             text if is_variable(text) => {
                 ("is the name of a variable, not its value", "write { env = \"NAME\" }")
             }
-            text if is_path(text, loaded.file()) => {
+            text if is_path(text.trim_start_matches("file:"), loaded.file()) => {
                 ("is the path of a file, not its content", "write { file = \"PATH\" }")
             }
             _ => return None,
@@ -88,9 +89,13 @@ fn of_strategies(loaded: &LoadedConfig, key: &str) -> Vec<(String, Secret)> {
     found
 }
 
-/// Whether a text is `$NAME` of a shell, or `$(NAME)` of Kubernetes. A random password has letters of both cases.
+/// Whether a text is `$NAME` of a shell, `$(…)`, or `{{ … }}` of a template. A random password has letters of both cases.
 fn is_variable(text: &str) -> bool {
-    let name = text.strip_prefix('$').unwrap_or_default().trim_matches(['(', ')']);
+    if [("$(", ")"), ("{{", "}}")].iter().any(|(open, close)| text.starts_with(open) && text.ends_with(close))
+    {
+        return true;
+    }
+    let name = text.strip_prefix('$').unwrap_or_default();
     let has_only = |is_letter: fn(&char) -> bool| {
         name.chars().all(|it| is_letter(&it) || it.is_ascii_digit() || it == '_')
     };

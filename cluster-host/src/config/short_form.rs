@@ -1,6 +1,8 @@
 //! Derives the name, the address and the check of `[node]` from `service` and `port`, so that one file serves all
 //! machines. A value of a wrong type is left for the parser to report.
 
+use std::net::{IpAddr, Ipv4Addr};
+
 use cluster_sdk::config::ConfigError;
 use serde_json::{Map, Value, json};
 
@@ -17,12 +19,17 @@ pub(super) struct Expansion {
     pub(super) errors: Vec<ConfigError>,
     /// Whether the machine has no address yet.
     pub(super) lacks_address: bool,
+    /// IPv4 address that `interface` has selected.
+    selected: Option<Ipv4Addr>,
 }
 
 /// Adds the derived keys to the table `[node]`.
 pub(super) fn expand(node: &mut Map<String, Value>) -> Expansion {
     let mut expansion = Expansion::default();
     let host = expansion.host(node);
+    if node.contains_key("interface") {
+        expansion.selected = host.parse().ok();
+    }
     if let Some(service) = node.get("service").cloned() {
         let basename = service.as_str().filter(|it| is_service_name(it)).unwrap_or("unknown");
         node.entry("name").or_insert_with(|| format!("{basename}@{host}").into());
@@ -43,6 +50,17 @@ pub(super) fn expand(node: &mut Map<String, Value>) -> Expansion {
 }
 
 impl Expansion {
+    /// Lets gossip without seeds send its multicast on the selected interface.
+    pub(super) fn select_interface(&self, topology: &mut Map<String, Value>) {
+        if matches!(topology.get("strategy").and_then(Value::as_str), Some("gossip" | "authenticated_gossip"))
+            && let Some(address) = self.selected
+            && let Value::Object(options) = topology.entry("config").or_insert_with(|| json!({}))
+            && !["unicast", "if_addr", "broadcast_only"].iter().any(|key| options.contains_key(*key))
+        {
+            options.entry("multicast_if").or_insert_with(|| json!(address));
+        }
+    }
+
     /// Returns the host of the node: that of `addresses`, an IP address in `name`, or the address of this machine.
     fn host(&mut self, node: &Map<String, Value>) -> String {
         let text = |key| node.get(key).and_then(Value::as_str);
@@ -54,7 +72,7 @@ impl Expansion {
             }
             return addresses(node).next().map_or(UNKNOWN_HOST, |it| host_and_port(it).0).to_owned();
         }
-        let in_name = text("name").and_then(|name| name.split_once('@')?.1.parse::<std::net::IpAddr>().ok());
+        let in_name = text("name").and_then(|name| name.split_once('@')?.1.parse::<IpAddr>().ok());
         match (in_name, text("interface")) {
             (Some(ip), None) => ip.to_string(),
             (_, selector) => self.machine_address(selector),

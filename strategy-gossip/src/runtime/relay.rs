@@ -25,12 +25,14 @@ pub(super) struct Relay {
     /// Distinguishes the own copies, which return like any broadcast.
     id: [u8; 4],
     port: u16,
+    /// Whether datagrams from loopback are passed on too. Without seeds, multicast has carried them to all.
+    has_seeds: bool,
 }
 
 impl Relay {
-    pub(super) fn try_new(socket: &Socket, port: u16) -> io::Result<Self> {
+    pub(super) fn try_new(socket: &Socket, port: u16, has_seeds: bool) -> io::Result<Self> {
         setsockopt(socket, sockopt::Ipv4PacketInfo, &true)?;
-        Ok(Self { id: fastrand::u32(..).to_be_bytes(), port })
+        Ok(Self { id: fastrand::u32(..).to_be_bytes(), port, has_seeds })
     }
 
     /// Receives a datagram like [`UdpSocket::try_recv_from`], and passes it on if it is unicast.
@@ -45,7 +47,7 @@ impl Relay {
             if datagram.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(&self.id)) {
                 continue;
             }
-            if is_unicast {
+            if is_unicast && (self.has_seeds || !from.ip().is_loopback()) {
                 let copy =
                     [PREFIX, &self.id, &from.ip().octets(), &from.port().to_be_bytes(), datagram].concat();
                 let to = SocketAddrV4::new(LOOPBACK_BROADCAST, self.port);

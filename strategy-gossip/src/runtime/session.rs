@@ -98,7 +98,7 @@ impl Session {
     pub(super) fn handle_local(&mut self, now: Instant) {
         let local = self.ctx.local();
         if std::mem::replace(&mut self.is_present, local.present) && !local.present {
-            tracing::info!("the local node is not part of the cluster: gossip only receives");
+            tracing::info!("gossip only receives until the local node is part of the cluster");
         }
         if !self.protocol.is_announced() {
             // Until now, no own heartbeat could return.

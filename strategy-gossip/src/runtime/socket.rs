@@ -68,7 +68,7 @@ impl OpenSocket {
             tracing::debug!(%err, "receive buffer keeps its size");
         }
         let address = SocketAddrV4::new(config.if_addr, config.port.get());
-        let relay = bind(&socket, address, !config.unicast.is_empty())
+        let relay = bind(&socket, address, config)
             .map_err(|source| error(format!("bind {address}"), source, bind_help))?;
         let group_error = if config.broadcast_only { None } else { join(&socket, config).err() };
         let shared = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
@@ -158,15 +158,18 @@ impl OpenSocket {
 }
 
 /// Binds the shared port. Returns a relay if the socket takes the unicast of an earlier one.
-fn bind(socket: &Socket, address: SocketAddrV4, has_seeds: bool) -> io::Result<Option<Relay>> {
-    let may_relay = has_seeds && address.ip().is_unspecified() && platform::CAN_RELAY;
+fn bind(socket: &Socket, address: SocketAddrV4, config: &Config) -> io::Result<Option<Relay>> {
+    let has_seeds = !config.unicast.is_empty();
+    // Gossip over loopback drops the datagrams of other machines, which may be for another daemon.
+    let may_relay =
+        (has_seeds || config.is_loopback_only()) && address.ip().is_unspecified() && platform::CAN_RELAY;
     // Before the socket shares the port, it can bind only a free one.
-    let is_first = may_relay && socket.bind(&SockAddr::from(address)).is_ok();
+    let is_first = may_relay && has_seeds && socket.bind(&SockAddr::from(address)).is_ok();
     platform::share_port(socket)?;
     if is_first {
         return Ok(None);
     }
-    let relay = may_relay.then(|| Relay::try_new(socket, address.port())).transpose()?;
+    let relay = may_relay.then(|| Relay::try_new(socket, address.port(), has_seeds)).transpose()?;
     socket.bind(&SockAddr::from(address))?;
     Ok(relay)
 }

@@ -57,6 +57,9 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
         (changed(ADDRESS, "10.0.0.5"), 1, "set `port` in [node]"),
         (changed(ADDRESS, "localhost:8080"), 0, "other machines, which cannot reach it"),
         (changed(SECRET, "$SECRET"), 1, "{ env = "),
+        (changed(SECRET, "$(cat secret)"), 1, "{ env = "),
+        (changed(SECRET, "{{ secret }}"), 1, "{ env = "),
+        (changed("secret = ", "# "), 0, "cluster-host keygen"),
         (changed(SECRET, "/etc/passwd"), 1, "{ file = "),
         (changed(SECRET, "a long random string"), 1, "cluster-host keygen"),
         (changed(SECRET, "x"), 0, "fewer than 16 bytes"),
@@ -212,5 +215,27 @@ fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
             (hosts[0].counter("lan", "datagrams_not_allowed") > 0).then_some(())
         });
         assert_eq!(hosts[0].topology("lan")["members"], 0);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn interface_selects_the_network_of_multicast() {
+    lab::run(2, |lab| {
+        let hosts = [1, 2].map(|machine| {
+            lab::tool(
+                "ip",
+                &["-netns", &format!("n{machine}"), "route", "replace", "224.0.0.0/4", "dev", "lo"],
+                "",
+            );
+            let config = short_file().replace("check.http", "interface = 'eth0' #").replace("config =", "#");
+            Host::start(Launch {
+                config,
+                plugins: lab.plugins().into(),
+                starter: lab.starter(machine),
+                ..Launch::default()
+            })
+        });
+        hosts[0].wait_up(&["web@10.77.0.1", "web@10.77.0.2"]);
     });
 }

@@ -68,3 +68,16 @@ prints 'cluster_service_instances\{cluster="default",service="api",state="up"\} 
 on 3 ip address add 192.0.2.3/24 dev eth0
 prints 'several addresses: 10.0.0.3 on eth0, 192.0.2.3 on eth0; .*interface = "10.0.0.0/24"' \
     on 3 cluster-host check --config /etc/cluster-host/cluster.toml
+
+sed 's/lan/api/; s/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
+prints 'is the same node as in cluster.toml' on 1 cluster-host check --config /etc/cluster-host/copy.toml
+prints 'would replace the node' on 1 timeout 60 $run --config /etc/cluster-host/copy.toml --instance copy
+
+# A daemon with gossip over loopback takes the port on the seed, and a machine returns with a new address.
+sed 's/"web"/"local"/; s/unicast.*]/multicast_if = "127.0.0.1"/' <<<"$file" >/mnt/local.toml
+on 2 $run --config /mnt/local.toml --listen unix:/run/state/local.sock &>/mnt/local.log &
+await 'topology healthy' cat /mnt/local.log
+on 1 sh -ec 'ip address flush dev eth0; ip address add 10.0.0.11/24 dev eth0'
+await '(?s)address of the machine changed.*stopped' cat /mnt/web1.log
+on 1 $run --config /etc/cluster-host/cluster.toml &>/mnt/moved.log &
+await 'web@10.0.0.11 +up' on 3 cluster-host members

@@ -172,8 +172,7 @@ impl Daemon {
             Self::OtherNode { address, node, configured } => {
                 let details =
                     format!("the local node of the daemon at {address} is {node}, not {configured}");
-                let fix =
-                    "set --api to the daemon of this configuration, or --config to the file of that daemon";
+                let fix = "set --instance or --api to the daemon of this configuration, or --config to the file of that daemon";
                 add(Check::fail("daemon", details, fix));
             }
             Self::Running(state) => {

@@ -81,7 +81,11 @@ impl Discovery<'_> {
 
     fn only_this_node(&self) -> Option<Check> {
         let details = format!("{} finds only this node", self.strategy);
-        let fix = "start another node with the same options of this topology";
+        let fix = if self.strategy.ends_with("gossip") {
+            "start another node; if one runs, compare the secrets, check the seeds in `unicast`, and allow the UDP port of gossip"
+        } else {
+            "start another node with the same options of this topology"
+        };
         self.others()?.is_empty().then(|| Check::warn(NAME, details, fix))
     }
 

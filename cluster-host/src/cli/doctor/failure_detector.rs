@@ -181,7 +181,7 @@ impl Cause {
             ),
             Self::OtherSecret => (
                 "its port is open, but the daemon does not answer".to_owned(),
-                "unless its daemon is frozen, give it the same secret in [failure_detector] and the same `cluster`".to_owned(),
+                "unless its daemon is frozen, give it the same `secret` and the same `cluster`".to_owned(),
             ),
             Self::Rejected => ("a firewall rejects the packets".to_owned(), allow("UDP and TCP")),
             Self::Silent => (

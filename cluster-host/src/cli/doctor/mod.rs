@@ -182,7 +182,7 @@ fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()>
             Cell::from(plain(&check.name)),
             Cell::word(check.result.as_str()),
             plain(&subject.text()).into(),
-            plain(&check.message).into(),
+            plain(&check.message.replace('\n', " ")).into(),
         ]);
     }
     table.print(out, colour)?;
@@ -199,5 +199,5 @@ fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()>
             writeln!(out, "{}", plain(line))?;
         }
     }
-    writeln!(out, "\n{}", colour.bold(&plain(&report.summary())))
+    writeln!(out, "\n{}", colour.bold(&plain(&report.summary().replace('\n', " "))))
 }

@@ -65,8 +65,8 @@ fn reports_a_daemon_of_another_node() {
     let report = setup.diagnose_with(&["--api", &other.api()]);
     report.hide(&other.socket().display(), "SOCKET").check(&expect![[r#"
         fail daemon [] the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1
-          fix: set --api to the daemon of this configuration, or --config to the file of that daemon
-        check failed: daemon: the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1; to fix it: set --api to the daemon of this configuration, or --config to the file of that daemon.
+          fix: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon
+        check failed: daemon: the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1; to fix it: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon.
     "#]]);
 }
 
