@@ -4,6 +4,12 @@
 dist: setup-dist ## Add the release packages of one platform to dist/. Options: ARCH (x86_64 or aarch64), PROFILE, PLUGINS
 	release/dist.sh
 
+.PHONY: dist-ec2
+dist-ec2: ## Build strategy-ec2 like the plugin of a third party, for `plugins install`, in strategy-ec2/dist/
+	scripts/setup/cross.sh
+	build=$$(realpath "$(TARGET)"); cd strategy-ec2; \
+	PATH=$$build/cross/bin:$$PATH CARGO_TARGET_DIR=$$build/dist-ec2 sh ../cluster-host/templates/release.sh
+
 .PHONY: setup-dist
 setup-dist: ## Install the tools of `make dist`. On Linux, it needs Debian or Ubuntu, and root or sudo
 	scripts/setup/cargo.sh auditable cyclonedx

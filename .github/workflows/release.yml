@@ -41,6 +41,9 @@ jobs:
       - run: make test-dist STRICT=1
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: linux, path: dist/cluster-host*, if-no-files-found: error }
+      - run: make dist-ec2
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with: { name: ec2, path: strategy-ec2/dist/*, if-no-files-found: error }
 
   macos:
     needs: check
@@ -64,8 +67,8 @@ jobs:
       contents: write
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
-        with: { pattern: "{linux,macos}", merge-multiple: true }
-      - run: sha256sum cluster-host* > SHA256SUMS
+        with: { pattern: "{linux,macos,ec2}", merge-multiple: true }
+      - run: sha256sum cluster-host* strategy-ec2.toml > SHA256SUMS
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: checksums, path: SHA256SUMS, overwrite: true }
       - env:
@@ -73,7 +76,7 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." cluster-host* SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." cluster-host* strategy-ec2.toml libstrategy_ec2* SHA256SUMS
 
   # The job `check` has compared GITHUB_REPOSITORY with `repository` in Cargo.toml.
   image:

@@ -100,8 +100,8 @@ pub struct Daemon {
     pub version: String,
     /// Absolute path of its configuration; null if it has no file.
     pub config_file: Option<String>,
-    /// Absolute path of its plugin directory; null without one.
-    pub plugin_directory: Option<String>,
+    /// Absolute paths of its plugin directories.
+    pub plugin_directories: Vec<String>,
     /// Versions of the daemons that answer the failure detector, and of the local one, by node. Empty without a failure
     /// detector.
     pub member_versions: BTreeMap<NodeName, String>,
@@ -131,6 +131,8 @@ pub struct Topology {
     pub strategy: String,
     /// Plugin that contains the strategy; null if no plugin has it.
     pub plugin: Option<String>,
+    /// Version of that plugin.
+    pub plugin_version: Option<String>,
     /// Process in which the strategy runs.
     pub isolation: Isolation,
     /// Name of the connector.
@@ -292,8 +294,8 @@ pub struct HookFailure {
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[cfg_attr(not(feature = "server"), non_exhaustive)]
 pub struct Plugins {
-    /// Plugin directory; null if the daemon has none.
-    pub directory: Option<String>,
+    /// Plugin directories.
+    pub directories: Vec<String>,
     /// Error of the directory as a whole.
     pub problem: Option<String>,
     /// Built-in plugins, then the files in the order of their names.
@@ -348,7 +350,7 @@ pub struct PluginIdentity {
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[cfg_attr(not(feature = "server"), non_exhaustive)]
 pub struct PluginTrust {
-    /// `unverified`, `locked` or `signed`.
+    /// `unverified`, `shipped`, `pinned`, `locked` or `signed`.
     pub trust: String,
     /// Key that signed the file or the lock file.
     pub signed_by: Option<String>,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use crate::signature::TrustedKey;
+use crate::{inspect::ContentHash, signature::TrustedKey};
 
 /// Limit of `trusted_keys`.
 const TRUSTED_KEYS_MAX: usize = 16;
@@ -37,13 +37,18 @@ pub struct PluginsConfig {
     #[serde(default, deserialize_with = "trusted_keys")]
     #[schemars(with = "Vec<String>")]
     pub trusted_keys: Vec<TrustedKey>,
+    /// Hashes of plugin files that may be loaded. As with `lock`, their owner and mode do not matter, and other files
+    /// are refused, except those that were installed with `cluster-host`.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub sha256: Vec<ContentHash>,
 }
 
 impl PluginsConfig {
-    /// Whether plugin files must be in the lock file or signed.
+    /// Whether plugin files need a known hash or a signature.
     #[must_use]
     pub fn requires_approval(&self) -> bool {
-        self.lock.is_some() || !self.trusted_keys.is_empty()
+        self.lock.is_some() || !self.trusted_keys.is_empty() || !self.sha256.is_empty()
     }
 
     /// Resolves relative paths from the directory of the configuration file.

@@ -5,7 +5,7 @@
 
 mod trial;
 
-use std::{fs::File, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use cluster_sdk::{
     Check, ConfigError, ExportKind, LocalNode,
@@ -15,9 +15,12 @@ use serde_json::{Value, json};
 
 use self::trial::{Failure, Trial};
 use crate::{
-    error::LoadError,
+    handle::Plugin as _,
     inspect::{self, ExportId, InspectedPlugin, RejectReason, RejectedPlugin},
+    isolation::ProcessConfig,
     loader,
+    source::Source,
+    subprocess::Launcher,
 };
 
 /// Longest time between two items of [`Progress`], unless the plugin blocks a call.
@@ -36,10 +39,16 @@ pub enum Progress {
 struct Runner<'a>(&'a mut dyn FnMut(Progress));
 
 /// Checks the strategies and connectors of a plugin file, or only those with a `name`. Each one receives `config`.
-/// No node is announced or connected.
-pub fn test_conformance(path: &Path, name: Option<&str>, config: &Value, progress: &mut dyn FnMut(Progress)) {
+/// No node is announced or connected. `program` is that of plugin processes.
+pub fn test_conformance(
+    program: &Path,
+    path: &Path,
+    name: Option<&str>,
+    config: &Value,
+    progress: &mut dyn FnMut(Progress),
+) {
     let mut runner = Runner(progress);
-    let Some((plugin, inspected)) = runner.check("file", || load(path)) else { return };
+    let Some((plugin, inspected)) = runner.check("file", || load(program, path, config)) else { return };
     let Some(exports) = runner.check("description", || describe(plugin, &inspected, name)) else { return };
     for export in exports {
         let mut start = InstanceArgs::new(export.kind, &export.name, config.clone(), "test");
@@ -75,19 +84,25 @@ impl Runner<'_> {
     }
 }
 
-/// Loads a copy of the file. The permissions of a file that the user names do not matter.
-fn load(path: &Path) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
-    let rejected = |reason| LoadError::from(RejectedPlugin { path: path.to_owned(), reason });
-    let loaded = (|| {
-        if loader::is_static_program() {
-            return Err(rejected(RejectReason::StaticProgram));
-        }
-        let file = File::open(path).map_err(|error| rejected(RejectReason::Unreadable(error)))?;
-        let (copy, inspected) = inspect::inspect_copy(&file, path).map_err(rejected)?;
-        Ok((loader::load_open_file(copy, &inspected)?, inspected))
-    })();
-    let (plugin, inspected) =
-        loaded.map_err(|error| (error.to_string(), "the daemon would reject this file"))?;
+/// Loads a copy of the file, first in a plugin process, as the daemon does.
+/// The permissions of a file that the user names do not matter.
+fn load(
+    program: &Path,
+    path: &Path,
+    config: &Value,
+) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
+    let failure = |error: &dyn std::fmt::Display| (error.to_string(), "the daemon would reject this file");
+    if loader::is_static_program() {
+        return Err(failure(&RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram }));
+    }
+    let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|error| failure(&error))?;
+    let launcher =
+        Launcher::new(program, Source::File(&inspected), ProcessConfig::default(), config, Vec::new());
+    // The next check explains other faults of the description.
+    if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
+        return Err(failure(&error));
+    }
+    let plugin = loader::load_open_file(copy, &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
     Ok(((plugin, inspected), text))

@@ -43,7 +43,7 @@ pub enum LoadError {
         message: String,
     },
     /// The dynamic loader returned an error, for example because a library is missing.
-    #[error("{}: cannot be loaded: {message}", path.display())]
+    #[error("{}: cannot be loaded: {message}; install the libraries that 'cluster-host plugins inspect' lists in a system directory", path.display())]
     DynamicLoader {
         /// The file.
         path: PathBuf,

@@ -64,6 +64,8 @@ pub struct ProcessConfig {
     #[serde(deserialize_with = "hang_after")]
     #[schemars(with = "ConfigDuration")]
     pub hang_after: ConfigDuration,
+    /// Whether a crash may leave a core dump, which contains the secrets of the plugin.
+    pub core_dumps: bool,
 }
 
 /// Environment variables. `Debug` hides their values, because they may be secret.
@@ -105,6 +107,7 @@ impl Default for ProcessConfig {
             user: None,
             memory_mib_max: NonZeroU32::MIN.saturating_add(511),
             hang_after: ConfigDuration::from_secs(10),
+            core_dumps: false,
         }
     }
 }

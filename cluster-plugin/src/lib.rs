@@ -51,16 +51,16 @@ pub use error::LoadError;
 pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
     CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
-    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, inspect, inspect_and_hash,
+    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, inspect, inspect_and_hash, inspect_content,
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::open_plugin;
 pub use probe::{Discovered, Probe, ProbeResult};
 pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
 pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
-pub use signature::{NotAKey, SignatureError, TrustedKey, sign_command, signature_path};
+pub use signature::{NotAKey, SIGNATURE_BYTES_MAX, SignatureError, TrustedKey, sign_command, signature_path};
 pub use source::{BuiltinPlugin, Source};
-pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError};
+pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError, previous_path};
 #[cfg(feature = "loader")]
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},

@@ -15,7 +15,7 @@
 
 use std::{
     collections::HashMap,
-    fmt,
+    error::Error as _,
     fs::File,
     os::fd::{AsRawFd as _, IntoRawFd as _},
     path::Path,
@@ -88,10 +88,12 @@ pub(crate) fn is_static_program() -> bool {
 /// Returns a sealed copy of a plugin that was checked before, and checks the copy.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin), LoadError> {
     let path = &checked.path;
-    let (copy, plugin) = inspect::in_directory_of(path, |directory| match checked.content {
-        Some(_) => directory.inspect_sealed_copy(path),
-        None => inspect::inspect_copy(&directory.open_file(path)?, path),
-    })?;
+    let (copy, plugin) = match checked.content {
+        Some(_) => inspect::open_sealed_copy(path),
+        None => inspect::in_directory_of(path, |directory| {
+            inspect::inspect_copy(&directory.open_file(path)?, path)
+        }),
+    }?;
     // This includes a file that was written while it was copied.
     if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
         return Err(LoadError::Changed(path.clone()));
@@ -119,7 +121,9 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
 }
 
 fn open_descriptor(file: File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    let library = open_library(format!("{DESCRIPTORS}/{}", file.as_raw_fd()).as_ref(), plugin)?;
+    // A debugger opens the library by this name too, so the name must not contain `self`.
+    let directory = Path::new(DESCRIPTORS).canonicalize().unwrap_or_else(|_| DESCRIPTORS.into());
+    let library = open_library(&directory.join(file.as_raw_fd().to_string()), plugin)?;
     let _never_closed = file.into_raw_fd();
     Ok(library)
 }
@@ -135,20 +139,19 @@ fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError
 }
 
 fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, only root
-    // and the user of this process could write it, and the configuration names it. Its code is trusted from
-    // here on.
+    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, the trust
+    // policy has accepted it, and the configuration names it. Its code is trusted from here on.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
     library.map_err(|error| LoadError::DynamicLoader {
         path: plugin.path.clone(),
-        message: error.to_string().replace(&display(path), &display(&plugin.path)),
+        message: cause(&error).replace(&display(path), &display(&plugin.path)),
     })
 }
 
 fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static PluginEntry, LoadError> {
-    let failed = |error: &dyn fmt::Display| LoadError::DynamicLoader {
+    let failed = |error: &libloading::Error| LoadError::DynamicLoader {
         path: plugin.path.clone(),
-        message: error.to_string(),
+        message: cause(error),
     };
     // SAFETY: this only returns the address. The bytes there are checked below.
     let symbol = unsafe { library.get::<*const ()>(plugin.symbol.as_bytes()) };
@@ -167,6 +170,11 @@ fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static Plu
 fn handshake_bytes(handshake: &Handshake) -> &[u8; HANDSHAKE_BYTES] {
     // SAFETY: a handshake consists of numbers and byte arrays without padding, and has exactly this size.
     unsafe { &*ptr::from_ref(handshake).cast() }
+}
+
+/// Returns the message of the dynamic loader. `libloading` itself only names the function that has failed.
+fn cause(error: &libloading::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), ToString::to_string)
 }
 
 fn display(path: &Path) -> String {

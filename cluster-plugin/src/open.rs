@@ -22,9 +22,9 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
     config: &Value,
 ) -> Result<PluginHandle, LoadError> {
-    // With a secret, a claim is not enough, and only the verified content is loaded.
-    let (verified, is_foreign) = match (source, &registry.secret_paths) {
-        (Source::File(plugin), Some(_)) => {
+    // With a secret or with `[plugins]`, a claim is not enough, and only the verified content is loaded.
+    let (verified, is_foreign) = match source {
+        Source::File(plugin) if registry.secret_paths.is_some() || plugin.content.is_some() => {
             registry.shipped.verify(plugin).map_or((None, true), |it| (Some(it), false))
         }
         _ => (None, false),

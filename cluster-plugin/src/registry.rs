@@ -10,7 +10,7 @@ use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 
 use crate::{
     config::PluginsConfig,
-    inspect::{ExportId, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP},
+    inspect::{ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP},
     scan::{DirectoryError, PluginFile, Scan, scan},
     source::{BuiltinPlugin, Source},
     trust::{ShippedList, TrustError, TrustPolicy},
@@ -45,7 +45,7 @@ const REJECTED_SHOWN_MAX: usize = 3;
 /// ```
 #[derive(Debug)]
 pub struct PluginRegistry {
-    directory: Option<PathBuf>,
+    directories: Vec<PathBuf>,
     scan: Scan,
     builtins: Vec<BuiltinPlugin>,
     policy: TrustPolicy,
@@ -94,7 +94,18 @@ impl PluginRegistry {
     /// error if the directory cannot be read.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {
-        let mut registry = Self { directory: Some(directory.to_owned()), ..Self::default() };
+        Self::scan_all(&[directory.to_owned()])
+    }
+
+    /// Checks the files of several directories, as if they were in one.
+    #[must_use]
+    pub fn scan_all(directories: &[PathBuf]) -> Self {
+        let mut registry = Self::default();
+        for directory in directories {
+            if !registry.directories.contains(directory) {
+                registry.directories.push(directory.clone());
+            }
+        }
         registry.check_files();
         registry
     }
@@ -103,7 +114,7 @@ impl PluginRegistry {
     /// `[plugins]`.
     #[must_use]
     pub fn rescan(&self) -> Self {
-        let scanned = self.directory.as_deref().map(Self::scan).unwrap_or_default();
+        let scanned = Self::scan_all(&self.directories);
         let shipped = ShippedList::new(self.shipped.path());
         Self { shipped, builtins: self.builtins.clone(), program: self.program.clone(), ..scanned }
     }
@@ -194,10 +205,21 @@ impl PluginRegistry {
         self.policy.config()
     }
 
-    /// Returns the plugin directory.
+    /// Returns the plugin directories.
     #[must_use]
-    pub fn directory(&self) -> Option<&Path> {
-        self.directory.as_deref()
+    pub fn directories(&self) -> &[PathBuf] {
+        &self.directories
+    }
+
+    /// Checks a file as if it were in a plugin directory.
+    ///
+    /// # Errors
+    /// [`RejectedPlugin`] if it would not be loaded.
+    pub fn verify(&self, path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
+        if self.is_static {
+            return Err(RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram });
+        }
+        self.policy.verify(path, &self.shipped)
     }
 
     /// Returns why some or all files of the plugin directory were not checked.
@@ -260,7 +282,7 @@ impl PluginRegistry {
     /// Returns how to get a plugin, for a program that has no strategy.
     #[must_use]
     pub fn missing_plugin_help(&self) -> String {
-        match &self.directory {
+        match self.directories.last() {
             Some(_) if self.is_static => {
                 "use cluster-host-bundle, which contains the standard strategies".to_owned()
             }
@@ -296,14 +318,14 @@ impl PluginRegistry {
     }
 
     fn check_files(&mut self) {
-        let Some(directory) = &self.directory else { return };
         self.shipped = ShippedList::new(self.shipped.path());
-        self.scan = scan(directory, &self.policy);
-        if self.is_static {
-            for PluginFile { path, result } in &mut self.scan.files {
-                *result = Err(RejectedPlugin { path: path.clone(), reason: RejectReason::StaticProgram });
-            }
+        let mut all = Scan::default();
+        for directory in &self.directories {
+            let Scan { files, error } = scan(directory, |path| self.verify(path));
+            all.files.extend(files);
+            all.error = all.error.or(error);
         }
+        self.scan = all;
     }
 
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
@@ -363,7 +385,7 @@ fn recipe(strategy: &str) -> Option<&'static str> {
             "for a fixed list, use the strategy `epmd`, with config = { hosts = [\"web@10.0.0.2\"] }; it needs no Erlang"
         }
         "ec2" | "ecs" | "aws" => {
-            "`ec2` and `ecs` are in the plugin strategy-ec2: run 'make install PLUGINS=ec2', or see docs/strategies/aws.md"
+            "`ec2` and `ecs` are in the plugin strategy-ec2: docs/strategies/aws.md shows how to install it"
         }
         "serf" | "swim" | "memberlist" | "multicast" => "use the strategy `authenticated_gossip`",
         "k8s" => "use the strategy `kubernetes`",
@@ -375,7 +397,7 @@ fn recipe(strategy: &str) -> Option<&'static str> {
 impl Default for PluginRegistry {
     fn default() -> Self {
         Self {
-            directory: None,
+            directories: Vec::new(),
             scan: Scan::default(),
             builtins: Vec::new(),
             policy: TrustPolicy::default(),

@@ -6,10 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    inspect::{InspectedPlugin, ProtectedDirectory, RejectedPlugin, in_directory_of},
-    trust::TrustPolicy,
-};
+use crate::inspect::{InspectedPlugin, RejectedPlugin};
 
 /// Limit of the number of plugin files in a directory. Other files are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
@@ -58,7 +55,10 @@ pub(crate) struct Scan {
 }
 
 /// Checks all plugin files of a directory without running any of their code.
-pub(crate) fn scan(directory: &Path, policy: &TrustPolicy) -> Scan {
+pub(crate) fn scan(
+    directory: &Path,
+    verify: impl Fn(&Path) -> Result<InspectedPlugin, RejectedPlugin>,
+) -> Scan {
     let mut names = match plugin_names(directory) {
         Ok(names) => names,
         Err(error) => {
@@ -70,17 +70,9 @@ pub(crate) fn scan(directory: &Path, policy: &TrustPolicy) -> Scan {
     names.truncate(PLUGIN_FILES_MAX);
     let error = (files > PLUGIN_FILES_MAX)
         .then(|| DirectoryError::TooMany { directory: directory.to_owned(), files });
-    let protected = ProtectedDirectory::open(directory);
     let check = |name: OsString| {
         let path = directory.join(name);
-        let result = match &protected {
-            Ok(protected) => policy
-                .verify(protected, &path)
-                .map_err(|reason| RejectedPlugin { path: path.clone(), reason }),
-            // Each file gets the error of the directory, because that is where users look for it.
-            Err(_) => in_directory_of(&path, |directory| policy.verify(directory, &path)),
-        };
-        PluginFile { path, result }
+        PluginFile { result: verify(&path), path }
     };
     Scan { files: names.into_iter().map(check).collect(), error }
 }

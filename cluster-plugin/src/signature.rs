@@ -14,7 +14,7 @@ use rustix::fs::OFlags;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 /// Limit of the size of a signature file. It has four lines, and two of them are comments of any length.
-const SIGNATURE_BYTES_MAX: u64 = 16 * 1024;
+pub const SIGNATURE_BYTES_MAX: u64 = 16 * 1024;
 
 /// A public key of minisign whose signatures are accepted: the second line of `minisign.pub`.
 ///
@@ -118,6 +118,16 @@ fn read_signature(path: &Path) -> io::Result<String> {
         return Err(io::Error::other(format!("it has more than {SIGNATURE_BYTES_MAX} bytes")));
     }
     Ok(text)
+}
+
+impl TrustedKey {
+    /// Whether the content of a signature file is a signature of these bytes by this key.
+    #[must_use]
+    pub fn has_signed(&self, bytes: &[u8], signature: &[u8]) -> bool {
+        Signature::decode(&String::from_utf8_lossy(signature))
+            .and_then(|it| self.key.verify(bytes, &it, false))
+            .is_ok()
+    }
 }
 
 impl FromStr for TrustedKey {

@@ -53,7 +53,7 @@ oldest-rust: ## Check the code with the compiler of `rust-version`. Needs rustup
 .PHONY: workflows
 workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micromamba
 	scripts/setup/tests.sh workflows
-	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint
+	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint .github/workflows/*.yml cluster-host/templates/release.yml
 
 .PHONY: reference
 reference: ## Generate docs/reference/configuration.md

@@ -7,7 +7,7 @@ SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
 SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
 SMOKE_ELIXIR := test/cluster_host_test.exs
 # The same for `make test-real`.
-REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
+REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_ authoring::release::
 # `make test-long` runs all other tests, so each test is in a set.
 NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) as_root_ soak_ sim_ reliability::
 
@@ -134,6 +134,7 @@ test-real: test-servers test-elixir-real test-netsplits workflows ## Run tests w
 test-servers: RUST_TEST_THREADS = 4
 test-servers: debug setup-real
 	$(CARGO) fetch --locked
+	scripts/setup/cross.sh
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
 	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"

@@ -4,6 +4,7 @@
 
 mod check;
 mod completions;
+mod daemon_files;
 mod discover;
 mod doctor;
 mod events;

@@ -1,8 +1,11 @@
-//! `cluster-host plugins`: lists, inspects, tests and approves plugin files, and creates new plugins.
+//! `cluster-host plugins`: lists, installs, inspects, tests and approves plugin files, and creates new plugins.
 
+mod download;
 mod inspect;
+mod install;
 mod lock;
 mod new;
+mod store;
 mod test;
 
 use std::{
@@ -21,7 +24,7 @@ use cluster_sdk::{ExportKind, abi::PluginEntry};
 
 use super::output::config_error;
 use crate::{
-    config::{Config, PluginsConfig},
+    config::{PluginsConfig, load_plugin_settings},
     platform,
     status::plugin_list,
 };
@@ -34,6 +37,14 @@ pub(super) static BUILTINS: OnceLock<Vec<&'static PluginEntry>> = OnceLock::new(
 #[command(args_conflicts_with_subcommands = true)]
 pub struct PluginsArgs {
     #[command(flatten)]
+    list: ListArgs,
+    #[command(subcommand)]
+    command: Option<PluginsCommand>,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+struct ListArgs {
+    #[command(flatten)]
     directory: DirectoryArgs,
     /// Configuration file whose section [plugins] applies
     #[arg(long, value_name = "FILE")]
@@ -41,12 +52,19 @@ pub struct PluginsArgs {
     /// Print one JSON object
     #[arg(long)]
     json: bool,
-    #[command(subcommand)]
-    command: Option<PluginsCommand>,
 }
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum PluginsCommand {
+    /// List the plugin files, as without a command
+    List(ListArgs),
+    /// Verify a plugin, and add it to the plugin directory or replace its old version
+    #[command(after_help = install::EXAMPLES)]
+    Install(Box<install::InstallArgs>),
+    /// Return to the version of a plugin before its last installation
+    Rollback(install::NameArgs),
+    /// Remove a plugin that the configuration does not use
+    Remove(install::NameArgs),
     New(new::NewArgs),
     /// Run a plugin file, and check that it follows the rules of the plugin interface
     #[command(after_help = test::EXAMPLES)]
@@ -61,9 +79,9 @@ enum PluginsCommand {
 // Without a doc comment, which would replace the description of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct DirectoryArgs {
-    /// Directory with the plugin files
-    #[arg(long, value_name = "DIR", env = "CLUSTER_HOST_PLUGINS", default_value_os_t = default_directory())]
-    pub(super) plugins: PathBuf,
+    /// Directory with plugin files; can be repeated
+    #[arg(long, value_name = "DIR", env = "CLUSTER_HOST_PLUGINS", default_values_os_t = [default_directory()])]
+    pub(super) plugins: Vec<PathBuf>,
 }
 
 /// Runs the command.
@@ -93,7 +111,11 @@ pub(super) struct DirectoryArgs {
 /// The directory or the configuration cannot be read, or a file or `out` cannot be written.
 pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     match &args.command {
-        None => list(args, out),
+        None => list(&args.list, out),
+        Some(PluginsCommand::List(args)) => list(args, out),
+        Some(PluginsCommand::Install(args)) => install::install(args, out),
+        Some(PluginsCommand::Rollback(args)) => install::rollback(args, out),
+        Some(PluginsCommand::Remove(args)) => install::remove(args, out),
         Some(PluginsCommand::New(args)) => new::new(args, out),
         Some(PluginsCommand::Test(args)) => test::test(args, out),
         Some(PluginsCommand::Inspect(args)) => inspect::inspect(args, out),
@@ -101,7 +123,7 @@ pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     }
 }
 
-fn list(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
+fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let mut registry = args.directory.scan()?;
     if let Some(config) = &args.config {
         registry.apply_config(&configured(config)?)?;
@@ -136,9 +158,9 @@ fn list(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
 
 /// Reads the section `[plugins]` of a configuration file.
 fn configured(path: &Path) -> Result<PluginsConfig> {
-    let loaded = Config::load(path, &|name| std::env::var(name).ok());
+    let loaded = load_plugin_settings(path, &|name| std::env::var(name).ok());
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
-    Ok(loaded.config.plugins)
+    Ok(loaded.plugins)
 }
 
 /// Returns the name, the version and the exports of a plugin: `strategy-ec2 1.0.0: strategy ec2`.
@@ -169,15 +191,15 @@ fn without_path(rejected: &RejectedPlugin) -> String {
 
 /// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
 /// `plugins` in the current directory.
-pub(super) fn default_directory() -> PathBuf {
+fn default_directory() -> PathBuf {
     let installed =
         || Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host/plugins"));
     installed().filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
 }
 
 /// Returns the plugins of a directory and of this program. Plugin processes run this program too.
-pub(super) fn registry(directory: &Path) -> Result<PluginRegistry> {
-    let mut registry = PluginRegistry::scan(directory);
+pub(super) fn registry(directories: &[PathBuf]) -> Result<PluginRegistry> {
+    let mut registry = PluginRegistry::scan_all(directories);
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
         registry = registry.with_builtin(plugin)?;
     }
@@ -202,6 +224,10 @@ fn shipped_list() -> Option<PathBuf> {
 }
 
 impl DirectoryArgs {
+    pub(super) fn is_default(&self) -> bool {
+        self.plugins == [default_directory()]
+    }
+
     /// Returns the plugins of the directory and of this program. An unreadable directory is an error, except
     /// for a missing default directory of a program with built-in strategies.
     pub(super) fn scan(&self) -> Result<PluginRegistry> {
@@ -211,7 +237,7 @@ impl DirectoryArgs {
         };
         let has_strategy = registry.exports().iter().any(|(export, _)| export.kind == ExportKind::Strategy);
         ensure!(has_strategy, "{problem}; {}", registry.missing_plugin_help());
-        ensure!(error.kind() == ErrorKind::NotFound && self.plugins == default_directory(), "{problem}");
+        ensure!(error.kind() == ErrorKind::NotFound && self.is_default(), "{problem}");
         Ok(registry)
     }
 }

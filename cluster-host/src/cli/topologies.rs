@@ -68,7 +68,9 @@ pub(super) fn print(
             topology.last_report.map(|at| age(at, now)).unwrap_or_default().into(),
             topology.restarts.to_string().into(),
             isolation(topology).into(),
-            Cell::from(topology.plugin.as_deref().unwrap_or_default()),
+            Cell::from(
+                Vec::from_iter(topology.plugin.iter().chain(&topology.plugin_version).cloned()).join(" "),
+            ),
             headline(status.reason.as_ref().map_or("", Reason::message)).into(),
         ]);
     }

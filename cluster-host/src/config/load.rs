@@ -125,6 +125,27 @@ pub fn check(
     partial.into_result()
 }
 
+/// Returns `[plugins]` and the valid topologies of a file. Other errors are ignored, because a command often lacks the
+/// variables of the daemon.
+pub(crate) fn load_plugin_settings(
+    path: &Path,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Config, Vec<Diagnostic>> {
+    let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
+    let mut document = Document::parse(&text, env)
+        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
+    document.errors.retain(may_concern_plugins);
+    let topologies = take(&mut document.value, "topologies", Value::is_object);
+    if let Value::Object(tables) = &mut document.value {
+        tables.retain(|key, _| key == "plugins");
+    }
+    let mut config = PartialConfig::from_document(path, document).into_result()?.config;
+    if let Some(Value::Object(topologies)) = topologies {
+        config.topologies = ConfigParser::default().topologies(topologies);
+    }
+    Ok(config)
+}
+
 /// Checks a configuration in JSON, as [`check`] does for a file. See [`Config::from_json`].
 pub(crate) fn check_json(
     value: Value,

@@ -75,7 +75,7 @@ pub use self::{
 pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
-    load::{check_json, pin_and_validate, read},
+    load::{check_json, load_plugin_settings, pin_and_validate, read},
     node::{ATTRIBUTES_MAX, SERVICE_ATTRIBUTE, attribute_error, description_bytes},
     settings::SYSTEM_DIRECTORY,
     validate::load_reason,

@@ -16,7 +16,7 @@ const PUBLISHED: &str = "a long random string";
 /// Options of strategies with a credential that another system has issued.
 const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
 pub(super) const KEYGEN_HELP: &str =
-    "create a file with 'cluster-host keygen FILE', and write { file = \"FILE\" }";
+    "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
 /// Returns the secrets that are public, or that are the name of their source.
@@ -28,7 +28,7 @@ pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             text if text == PUBLISHED => ("is a published example", KEYGEN_HELP),
             text if secret != Secret::inline(text) => return None,
             text if is_variable(text) => {
-                ("is the name of a variable, not its value", "write { env = \"NAME\" }")
+                ("is a placeholder, not its value", "write { env = \"NAME\" } or { file = \"PATH\" }")
             }
             text if is_path(text.trim_start_matches("file:"), loaded.file()) => {
                 ("is the path of a file, not its content", "write { file = \"PATH\" }")

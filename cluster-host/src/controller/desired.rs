@@ -118,6 +118,7 @@ pub(crate) struct ResolvedPlugin {
     pub(crate) code_id: CodeId,
     /// Name of the plugin for people.
     pub(crate) source: String,
+    version: String,
 }
 
 /// Finds the plugins of a configuration.
@@ -251,7 +252,12 @@ impl Resolver<'_> {
                 return Err(StartError::Options { topology: topology.clone(), errors });
             }
         }
-        Ok(ResolvedPlugin { plugin, code_id: source.code_id(), source: source.to_string() })
+        Ok(ResolvedPlugin {
+            plugin,
+            code_id: source.code_id(),
+            source: source.to_string(),
+            version: source.manifest().version.clone(),
+        })
     }
 }
 
@@ -285,6 +291,7 @@ impl DesiredTopology {
         TopologyStats {
             strategy: self.config.strategy.clone(),
             plugin: Some(self.plugin.source.clone()),
+            plugin_version: Some(self.plugin.version.clone()),
             isolation: self.plugin.isolation(),
             connector: self.config.connect.name().to_owned(),
             connector_isolation: self.connector_isolation,

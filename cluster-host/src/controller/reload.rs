@@ -153,7 +153,7 @@ impl ConfigReloader {
 
     async fn watched_paths(&self) -> Vec<PathBuf> {
         let registry = self.registry().await;
-        files(&self.config, &registry).chain(registry.directory().map(Path::to_owned)).collect()
+        files(&self.config, &registry).chain(registry.directories().to_vec()).collect()
     }
 
     /// Reads the configuration and the plugins again, and applies them.
@@ -281,7 +281,11 @@ fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
                 let names: Vec<_> =
                     plugin.manifest.exports.iter().map(|export| export.name.as_str()).collect();
                 let change = if matches!(before, Some(Ok(_))) { "replaced" } else { "added" };
-                format!("plugin file {path} {change} ({})", names.join(", "))
+                format!(
+                    "plugin file {path} {change} ({}), version {}",
+                    names.join(", "),
+                    plugin.manifest.version
+                )
             }
         });
     }
@@ -335,8 +339,8 @@ impl Fingerprint {
     /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin
     /// directory.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
-        let directory = registry.directory().and_then(|directory| fs::read_dir(directory).ok());
-        let entries = directory.into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+        let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
+        let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));
         let with_metadata = |path: PathBuf| {
             let metadata = fs::metadata(&path).ok()?;
             Some((path, (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())))

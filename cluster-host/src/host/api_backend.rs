@@ -53,7 +53,12 @@ impl Backend for HostHandle {
             Daemon {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 config_file: self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)),
-                plugin_directory: self.registry.directory().and_then(absolute),
+                plugin_directories: self
+                    .registry
+                    .directories()
+                    .iter()
+                    .filter_map(|it| absolute(it))
+                    .collect(),
                 member_versions,
             }
         })

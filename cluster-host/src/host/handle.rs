@@ -198,6 +198,7 @@ impl HostHandle {
             Some(Topology {
                 strategy: stats.strategy,
                 plugin: stats.plugin,
+                plugin_version: stats.plugin_version,
                 isolation: stats.isolation,
                 connector: stats.connector,
                 connector_isolation: stats.connector_isolation,

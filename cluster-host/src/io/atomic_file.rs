@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::Path,
 };
 
@@ -15,7 +15,11 @@ pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result
     temporary.push(".new");
     let write = || {
         let mut options = fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
+        // In a shared directory, an existing entry could be a link to another file.
+        let _missing = fs::remove_file(&temporary);
+        let mut file = options.write(true).create_new(true).mode(mode).open(&temporary)?;
+        // The umask of root must not hide the file from the daemon. Some file systems have no modes.
+        let _unsupported = file.set_permissions(fs::Permissions::from_mode(mode));
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;

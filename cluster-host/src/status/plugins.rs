@@ -51,7 +51,7 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
         }
     });
     Plugins {
-        directory: registry.directory().map(|directory| directory.display().to_string()),
+        directories: registry.directories().iter().map(|it| it.display().to_string()).collect(),
         problem: registry.directory_error().map(ToString::to_string),
         plugins: builtins.chain(files).collect(),
     }
@@ -74,6 +74,8 @@ fn identity(manifest: &PluginManifest) -> PluginIdentity {
 fn trust(inspected: &InspectedPlugin) -> PluginTrust {
     let (trust, signed_by) = match &inspected.trust {
         TrustLevel::Unverified => ("unverified", None),
+        TrustLevel::Shipped => ("shipped", None),
+        TrustLevel::Pinned => ("pinned", None),
         TrustLevel::Locked { signed_by } => ("locked", signed_by.clone()),
         TrustLevel::Signed { by } => ("signed", Some(by.clone())),
     };

@@ -30,6 +30,7 @@ pub(crate) struct HostStatus {
 pub(crate) struct TopologyStats {
     pub(crate) strategy: String,
     pub(crate) plugin: Option<String>,
+    pub(crate) plugin_version: Option<String>,
     pub(crate) isolation: Isolation,
     pub(crate) connector: String,
     pub(crate) connector_isolation: Option<Isolation>,

@@ -47,6 +47,12 @@ pub(crate) fn read_chunks(file: &File, mut on_chunk: impl FnMut(&[u8])) -> io::R
 }
 
 impl ContentHash {
+    /// Computes the hash of some bytes.
+    #[must_use]
+    pub fn of_bytes(bytes: &[u8]) -> Self {
+        Self(Sha256::digest(bytes).into())
+    }
+
     /// Computes the hash of a file.
     pub(super) fn of(file: &File) -> io::Result<Self> {
         let mut hasher = Sha256::new();

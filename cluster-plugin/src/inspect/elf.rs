@@ -64,7 +64,12 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     if image.has_text_relocations() {
         return Err(RejectReason::TextRelocations);
     }
-    Ok(PluginLibrary { handshake: image.handshake(address)?, symbol, glibc_needed: image.glibc_needed()? })
+    Ok(PluginLibrary {
+        handshake: image.handshake(address)?,
+        symbol,
+        glibc_needed: image.glibc_needed()?,
+        libraries: image.libraries()?,
+    })
 }
 
 /// Returns the newest `GLIBC_x.y` that a C library defines.

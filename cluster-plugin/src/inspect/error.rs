@@ -191,6 +191,9 @@ pub enum RejectReason {
         /// Command that adds the content.
         command: String,
     },
+    /// `sha256` of the configuration does not have this hash.
+    #[error("not approved: its hash is not in the configuration")]
+    NotPinned(super::ContentHash),
     /// No trusted key signed the content.
     #[error("{0}")]
     Unsigned(#[source] SignatureError),
@@ -269,6 +272,7 @@ impl RejectReason {
             Self::StaticProgram => STATIC_PROGRAM_HELP.to_owned(),
             Self::NoSealedCopy(_) => SEALED_COPY_HELP.to_owned(),
             Self::NotApproved { command } => format!("if you trust it, run {command}"),
+            Self::NotPinned(hash) => format!("if you trust it, add \"{hash}\" to `sha256` in [plugins]"),
             Self::Unsigned(_) => format!("if you trust it, run {}", sign_command(file)),
         })
     }
@@ -300,7 +304,7 @@ impl RejectReason {
             Self::PanicAborts => "panic_aborts",
             Self::FeaturesMissing(_) => "features_missing",
             Self::NoSealedCopy(_) => "no_sealed_copy",
-            Self::NotApproved { .. } => "not_approved",
+            Self::NotApproved { .. } | Self::NotPinned(_) => "not_approved",
             Self::Unsigned(_) => "unsigned",
             Self::CpuFeaturesMissing(_) => "cpu_features_missing",
             Self::StaticProgram => "static_program",

@@ -4,11 +4,11 @@ use std::{hint::black_box, io::Cursor};
 
 use object::ReadCache;
 
-use super::inspect_content;
+use super::parse_library;
 
 /// Inspects the input as a plugin file.
 pub fn elf(input: &[u8]) {
-    if let Err(reason) = inspect_content(&ReadCache::new(Cursor::new(input))) {
+    if let Err(reason) = parse_library(&ReadCache::new(Cursor::new(input))) {
         black_box((reason.to_string(), reason.help("plugin.so".as_ref())));
     }
 }

@@ -4,6 +4,9 @@ use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, SYMBOL_PREFIX, SYMBOL_PREFIX_
 
 use super::{GlibcVersion, RejectReason};
 
+/// Maximum number of needed libraries that are listed.
+pub(super) const LIBRARIES_MAX: usize = 64;
+
 /// Plugin information in a shared library.
 #[derive(Debug)]
 pub(super) struct PluginLibrary {
@@ -13,6 +16,8 @@ pub(super) struct PluginLibrary {
     pub(super) handshake: [u8; HANDSHAKE_BYTES],
     /// Newest version of glibc that the plugin needs.
     pub(super) glibc_needed: Option<GlibcVersion>,
+    /// Names of the libraries that it needs.
+    pub(super) libraries: Vec<String>,
 }
 
 /// The exported symbols of a library that belong to plugins.

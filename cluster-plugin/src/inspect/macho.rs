@@ -42,6 +42,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
         _ => return Err(RejectReason::NotSharedLibrary("a Mach-O file of another type")),
     }
     let (mut segments, mut table, mut search_path) = (Vec::new(), None, None);
+    let mut libraries = Vec::new();
     for command in header.load_commands(ENDIAN, data, 0).map_err(damaged)? {
         let command = command.map_err(damaged)?;
         match command.variant().map_err(damaged)? {
@@ -58,6 +59,9 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
             // A name such as `@loader_path/libx.dylib` leads to a file that is not checked.
             LoadCommandVariant::Dylib(library) => {
                 let name = command.string(ENDIAN, library.dylib.name).map_err(damaged)?;
+                if libraries.len() < super::library::LIBRARIES_MAX {
+                    libraries.push(String::from_utf8_lossy(name).into_owned());
+                }
                 search_path = search_path.or_else(|| (!name.starts_with(b"/")).then_some(name));
             }
             _ => {}
@@ -69,7 +73,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     }
     let handshake = segments.iter().find_map(|segment| handshake(data, segment, address));
     let outside = || RejectReason::InvalidHandshake("its symbol is outside of the file".to_owned());
-    Ok(PluginLibrary { symbol, handshake: handshake.ok_or_else(outside)?, glibc_needed: None })
+    Ok(PluginLibrary { symbol, handshake: handshake.ok_or_else(outside)?, glibc_needed: None, libraries })
 }
 
 fn starts_with<'d, R: ReadRef<'d>>(data: R, magic: [u8; 4]) -> bool {
@@ -110,7 +114,7 @@ fn handshake<'d, R: ReadRef<'d>>(
 mod tests {
     use super::*;
     use crate::{
-        inspect::{PluginManifest, inspect_content},
+        inspect::{PluginManifest, parse_library},
         test_plugin::patched,
     };
 
@@ -133,7 +137,7 @@ mod tests {
         let manifest = PluginManifest::parse(&library.symbol, &library.handshake).unwrap();
         assert_eq!((&*manifest.name, &*manifest.target), ("strategy-c", "aarch64-apple-darwin"));
         assert_eq!(manifest.names(cluster_sdk::ExportKind::Strategy), ["machines"]);
-        match inspect_content(&*plugin()) {
+        match parse_library(&*plugin()) {
             Ok(_) => assert_eq!(cluster_sdk::abi::handshake::TARGET, manifest.target),
             Err(reason) => assert!(reason.to_string().starts_with("built for aarch64-apple-darwin, but ")),
         }
@@ -161,7 +165,7 @@ mod tests {
                 "has its own library search path (\"/opt\")",
             ),
         ] {
-            assert_eq!(inspect_content(&*content).unwrap_err().to_string(), reason);
+            assert_eq!(parse_library(&*content).unwrap_err().to_string(), reason);
         }
     }
 

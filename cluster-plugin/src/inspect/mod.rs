@@ -23,7 +23,7 @@ use std::{
 use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
 use object::{ReadCache, ReadRef};
 use rustix::{
-    fs::{AtFlags, Mode, OFlags, fstat, open, openat, statat},
+    fs::{AtFlags, Mode, OFlags, fstat, open, openat, stat, statat},
     io::Errno,
 };
 
@@ -37,6 +37,9 @@ pub use self::{
 };
 use crate::platform;
 
+const READ_FLAGS: OFlags =
+    OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC).union(OFlags::NOCTTY);
+
 /// A plugin file that may be loaded.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -47,6 +50,8 @@ pub struct InspectedPlugin {
     pub manifest: PluginManifest,
     /// Newest version of glibc that the plugin needs.
     pub glibc_needed: Option<GlibcVersion>,
+    /// Shared libraries that the plugin needs, such as `libc.so.6`.
+    pub libraries: Vec<String>,
     /// Hash of the content, if it was computed. Then no other content is loaded.
     pub content: Option<ContentHash>,
     /// Reason why the file may be loaded.
@@ -73,6 +78,10 @@ pub enum TrustLevel {
     /// `[plugins]` is empty, and only root and the daemon's user can write to the file.
     #[default]
     Unverified,
+    /// The content was installed with this program.
+    Shipped,
+    /// The configuration has the hash of the content.
+    Pinned,
     /// The lock file lists the content.
     Locked {
         /// Trusted key that signed the lock file.
@@ -133,6 +142,15 @@ pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 /// # Errors
 /// As [`inspect`].
 pub fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
+    in_directory_of(path, |directory| inspect_hashed_copy(&directory.open_file(path)?, path))
+        .map(|(_, plugin)| plugin)
+}
+
+/// Checks and hashes the content of a file, whatever its owner and its mode are. It follows symbolic links.
+///
+/// # Errors
+/// As [`inspect`].
+pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
     open_sealed_copy(path).map(|(_, plugin)| plugin)
 }
 
@@ -141,9 +159,25 @@ pub(crate) fn open_file(path: &Path) -> Result<(File, InspectedPlugin), Rejected
     in_directory_of(path, |directory| directory.inspect(path))
 }
 
-/// Checks a copy of a file that no process can change, and returns the copy.
+/// Checks a copy of a file that no process can change, and returns the copy. Another user may have written the file,
+/// so the caller must compare the hash.
 pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectedPlugin> {
-    in_directory_of(path, |directory| directory.inspect_sealed_copy(path))
+    let copy = || {
+        // Opening a device or a FIFO can have effects.
+        permissions::check_type(&stat(path).map_err(unreadable)?)?;
+        let file = open(path, READ_FLAGS, Mode::empty()).map_err(unreadable)?;
+        permissions::check_type(&fstat(&file).map_err(unreadable)?)?;
+        inspect_hashed_copy(&file.into(), path)
+    };
+    copy().map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })
+}
+
+/// Adds the hash to [`inspect_copy`]. The position of the returned copy is its beginning.
+fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
+    let (mut copy, mut plugin) = inspect_copy(file, path)?;
+    plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
+    copy.rewind().map_err(RejectReason::Unreadable)?;
+    Ok((copy, plugin))
 }
 
 /// Checks the directory of a file and all directories above, then calls `inspect`.
@@ -180,15 +214,6 @@ impl ProtectedDirectory {
         Ok((file, plugin))
     }
 
-    /// Checks a copy of the file that no process can change. The position of the returned copy is its
-    /// beginning.
-    pub(crate) fn inspect_sealed_copy(&self, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-        let (mut copy, mut plugin) = inspect_copy(&self.open_file(path)?, path)?;
-        plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
-        copy.rewind().map_err(RejectReason::Unreadable)?;
-        Ok((copy, plugin))
-    }
-
     /// Opens a file of the directory if only root and the daemon's user can write to it.
     pub(crate) fn open_file(&self, path: &Path) -> Result<File, RejectReason> {
         let name = path
@@ -197,18 +222,14 @@ impl ProtectedDirectory {
         // The file is checked before it is opened, because opening a device or a FIFO can have effects.
         let stat = statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW).map_err(unreadable)?;
         permissions::check_file(&stat).map_err(|reason| with_target(reason, path))?;
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
-        let file = match openat(&self.0, name, flags, Mode::empty()) {
+        let file = match openat(&self.0, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
             Ok(file) => file,
             Err(Errno::LOOP) => return Err(with_target(RejectReason::Symlink { target: None }, path)),
             Err(error) => return Err(unreadable(error)),
         };
         let stat = fstat(&file).map_err(unreadable)?;
         permissions::check_file(&stat)?;
-        match u64::try_from(stat.st_size) {
-            Ok(bytes) if bytes > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge { bytes }),
-            _ => Ok(file.into()),
-        }
+        Ok(file.into())
     }
 }
 
@@ -228,11 +249,12 @@ pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedP
 
 /// Checks an open file, or an open copy of a file. `path` is only used for the result.
 pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlugin, RejectReason> {
-    let (library, manifest) = inspect_content(&ReadCache::new(file))?;
+    let (library, manifest) = parse_library(&ReadCache::new(file))?;
     Ok(InspectedPlugin {
         path: path.to_owned(),
         manifest,
         glibc_needed: library.glibc_needed,
+        libraries: library.libraries,
         content: None,
         trust: TrustLevel::default(),
         symbol: library.symbol,
@@ -242,7 +264,7 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
 }
 
 /// Reads both formats on each system, so that the error for a plugin of another system names its target.
-fn inspect_content<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginManifest), RejectReason> {
+fn parse_library<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginManifest), RejectReason> {
     let library = if macho::is_macho(data) { macho::read(data) } else { elf::read(data) }?;
     let manifest = PluginManifest::parse(&library.symbol, &library.handshake)?;
     check_platform(&manifest, library.glibc_needed)?;
@@ -306,6 +328,8 @@ impl fmt::Display for TrustLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unverified => f.write_str("unverified"),
+            Self::Shipped => f.write_str("shipped"),
+            Self::Pinned => f.write_str("pinned"),
             Self::Locked { signed_by: None } => f.write_str("locked"),
             Self::Locked { signed_by: Some(key) } => write!(f, "locked, signed by {key}"),
             Self::Signed { by } => write!(f, "signed by {by}"),

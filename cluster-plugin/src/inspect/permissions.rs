@@ -12,7 +12,7 @@ use rustix::{
     process::geteuid,
 };
 
-use super::RejectReason;
+use super::{PLUGIN_BYTES_MAX, RejectReason};
 use crate::platform;
 
 /// Write permission for the group and for all other users.
@@ -23,8 +23,8 @@ const PERMISSIONS: u32 = 0o7777;
 /// User ID that the kernel shows for users outside of the user namespace.
 const OVERFLOW_UID: u32 = 65534;
 
-/// Checks the type, the owner and the permissions of a plugin file.
-pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
+/// Checks the type and the size of a plugin file.
+pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {}
         FileType::Symlink => return Err(RejectReason::Symlink { target: None }),
@@ -36,6 +36,15 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
         }
         FileType::Unknown => return Err(RejectReason::NotRegular("of an unknown type")),
     }
+    match u64::try_from(stat.st_size) {
+        Ok(bytes) if bytes > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge { bytes }),
+        _ => Ok(()),
+    }
+}
+
+/// Also checks its owner and its permissions.
+pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
+    check_type(stat)?;
     let euid = geteuid().as_raw();
     if stat.st_uid != 0 && stat.st_uid != euid {
         return Err(RejectReason::OtherOwner { uid: stat.st_uid, euid });

@@ -42,6 +42,7 @@ use crate::{
     source::Source,
 };
 
+const BACKTRACE: &str = "RUST_BACKTRACE";
 const MIB: u64 = 1024 * 1024;
 /// Keep-alives within `hang_after`.
 const KEEP_ALIVES: u32 = 4;
@@ -111,6 +112,7 @@ impl Launcher {
             .arg0(format!("cluster-host: {label}"))
             .arg(OsStr::new(ARGUMENT))
             .env_clear()
+            .envs(std::env::var_os(BACKTRACE).filter(|value| value != "0").map(|value| (BACKTRACE, value)))
             .envs(environment)
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .process_group(0);
@@ -136,6 +138,7 @@ impl Launcher {
             read: files.readable(),
             write: self.process.write.clone(),
             hidden: self.hidden.clone(),
+            core_dumps: self.process.core_dumps,
             memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
         }));
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];

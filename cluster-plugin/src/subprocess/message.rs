@@ -57,6 +57,7 @@ pub(super) struct Init {
     /// Paths that these directories, and those of the system, do not include.
     pub(super) hidden: Vec<PathBuf>,
     pub(super) memory_bytes_max: u64,
+    pub(super) core_dumps: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

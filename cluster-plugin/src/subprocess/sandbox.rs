@@ -9,10 +9,11 @@ use crate::platform;
 
 /// Limit of the open file descriptors.
 const FILES_MAX: u64 = 1024;
+const CORE_BYTES_MAX: u64 = 4 << 30;
 
 /// Restricts this process, which must have only one thread.
 pub(super) fn enter(init: &Init, plugin: Option<&File>) -> io::Result<()> {
-    limit(Resource::Core, 0)?;
+    limit(Resource::Core, if init.core_dumps { CORE_BYTES_MAX } else { 0 })?;
     limit(Resource::Nofile, FILES_MAX)?;
     if platform::HAS_SANDBOX {
         // The address space is not limited, because glibc reserves 64 MiB of it for each thread and uses

@@ -3,8 +3,8 @@
 //! | `[plugins]` | a file is loaded if |
 //! |---|---|
 //! | empty | only root and the daemon's user can write to it |
-//! | `lock` | the lock file lists its content |
-//! | `trusted_keys` | the same, or one of the keys signed it and the lock file does not list its plugin |
+//! | `lock`, `sha256` | one of them has its hash, or it was installed with the program |
+//! | `trusted_keys` | the same; or one of the keys signed it, no other user can write to it, and the lock file does not list its plugin |
 
 mod lock_file;
 mod shipped;
@@ -21,7 +21,10 @@ pub use self::lock_file::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPl
 pub(crate) use self::shipped::ShippedList;
 use crate::{
     config::PluginsConfig,
-    inspect::{InspectedPlugin, ProtectedDirectory, RejectReason, RejectedPlugin, TrustLevel, read_chunks},
+    inspect::{
+        InspectedPlugin, ProtectedDirectory, RejectReason, RejectedPlugin, TrustLevel, in_directory_of,
+        inspect, open_sealed_copy, read_chunks,
+    },
     signature::{self, SignatureError, TrustedKey, sign_command},
 };
 
@@ -74,14 +77,24 @@ impl TrustPolicy {
     /// Checks a plugin file. If files must be approved, this checks a copy that no process can change.
     pub(crate) fn verify(
         &self,
-        directory: &ProtectedDirectory,
         path: &Path,
-    ) -> Result<InspectedPlugin, RejectReason> {
+        shipped: &ShippedList,
+    ) -> Result<InspectedPlugin, RejectedPlugin> {
         if !self.config.requires_approval() {
-            return directory.inspect(path).map(|(_, plugin)| plugin);
+            return inspect(path);
         }
-        let (copy, mut plugin) = directory.inspect_sealed_copy(path)?;
-        plugin.trust = self.trust_level(&copy, &plugin)?;
+        let (copy, mut plugin) = open_sealed_copy(path)?;
+        plugin.trust = match plugin.content {
+            Some(hash) if self.config.sha256.contains(&hash) => TrustLevel::Pinned,
+            Some(hash) if shipped.contains(hash) => TrustLevel::Shipped,
+            _ => self
+                .trust_level(&copy, &plugin)
+                .map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })?,
+        };
+        if let TrustLevel::Signed { .. } = plugin.trust {
+            // Otherwise, another user could put back an old version with its signature.
+            in_directory_of(path, |directory| directory.open_file(path))?;
+        }
         Ok(plugin)
     }
 
@@ -91,13 +104,20 @@ impl TrustPolicy {
             return Ok(TrustLevel::Locked { signed_by: self.lock_signed_by.clone() });
         }
         let keys = &self.config.trusted_keys;
+        if let (Some(hash), None, []) = (plugin.content, &self.config.lock, keys.as_slice()) {
+            return Err(RejectReason::NotPinned(hash));
+        }
         // Signatures never expire. Therefore a signature does not allow an old version of a plugin that the
         // lock file lists.
         if keys.is_empty() || entries().next().is_some() {
             return Err(RejectReason::NotApproved { command: self.lock_command(&plugin.path) });
         }
         let read = |on_chunk: &mut dyn FnMut(&[u8])| read_chunks(copy, on_chunk);
-        let signer = signature::signer(keys, &plugin.path, read).map_err(RejectReason::Unsigned)?;
+        // An installation can be interrupted after it has replaced the signature, and before it replaces the plugin.
+        let of_previous = |error| signature::signer(keys, &previous_path(&plugin.path), read).or(Err(error));
+        let signer = signature::signer(keys, &plugin.path, read)
+            .or_else(of_previous)
+            .map_err(RejectReason::Unsigned)?;
         Ok(TrustLevel::Signed { by: signer.to_string() })
     }
 
@@ -113,6 +133,14 @@ impl TrustPolicy {
             format!("{command} && {}", sign_command(lock))
         }
     }
+}
+
+/// Returns the path at which `plugins install` keeps the previous version of a plugin file.
+#[must_use]
+pub fn previous_path(plugin: &Path) -> PathBuf {
+    let mut path = plugin.as_os_str().to_owned();
+    path.push(".previous");
+    path.into()
 }
 
 /// Reads a lock file without a signature. Like a plugin file, it must be protected from other users. A

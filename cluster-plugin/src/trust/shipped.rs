@@ -3,12 +3,12 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    io,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
 
-use crate::inspect::{ContentHash, InspectedPlugin, inspect_and_hash};
+use crate::inspect::{ContentHash, InspectedPlugin, in_directory_of, inspect_and_hash};
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippedList {
@@ -27,17 +27,24 @@ impl ShippedList {
         self.path.as_deref()
     }
 
+    /// Whether the list has a hash. A list that another user could have written has none.
+    pub(crate) fn contains(&self, hash: ContentHash) -> bool {
+        let read = |path: &Path| {
+            let path = path.canonicalize().ok()?;
+            io::read_to_string(in_directory_of(&path, |directory| directory.open_file(&path)).ok()?).ok()
+        };
+        let list = self.path().and_then(read).unwrap_or_default();
+        list.lines().any(|line| line.split(' ').next().and_then(|it| it.parse().ok()) == Some(hash))
+    }
+
     /// Returns a listed plugin with its hash, so that no other content is loaded in its place.
     pub(crate) fn verify(&self, plugin: &InspectedPlugin) -> Option<InspectedPlugin> {
         let verify = || {
-            let list = fs::read_to_string(self.path()?).ok()?;
             let hashed = match plugin.content {
                 Some(_) => plugin.clone(),
                 None => inspect_and_hash(&plugin.path).ok().filter(|it| it.handshake == plugin.handshake)?,
             };
-            let mut hashes =
-                list.lines().filter_map(|line| line.split(' ').next()?.parse::<ContentHash>().ok());
-            hashes.any(|hash| Some(hash) == hashed.content).then_some(hashed)
+            self.contains(hashed.content?).then_some(hashed)
         };
         let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         verified.entry(plugin.path.clone()).or_insert_with(verify).clone()

@@ -113,18 +113,42 @@ fn loads_only_the_contents_in_the_lock_file() {
 }
 
 #[test]
-fn locked_files_must_be_protected_too() {
+fn a_hash_replaces_the_rules_for_owner_and_mode() {
     let fixture = Fixture::new();
-    fixture.lock(&[fixture.install("one")]);
-    fs::set_permissions(fixture.file(), Permissions::from_mode(0o664)).unwrap();
-    assert_eq!(
-        fixture.trust(Some("plugins.lock"), &[]),
-        "DIR/plugins/libplugin_faulty.so: group-writable (mode 0664); run chmod g-w DIR/plugins/libplugin_faulty.so"
-    );
+    let hash = fixture.install("one");
+    fixture.lock(&[hash]);
+    fs::set_permissions(fixture.file(), Permissions::from_mode(0o666)).unwrap();
+    fs::set_permissions(fixture.path("plugins"), Permissions::from_mode(0o2777)).unwrap();
     fs::rename(fixture.file(), fixture.path("elsewhere")).unwrap();
     symlink(fixture.path("elsewhere"), fixture.file()).unwrap();
-    let rejected = fixture.trust(Some("plugins.lock"), &[]);
-    assert!(rejected.contains(": a symbolic link to DIR/elsewhere; "), "{rejected}");
+    assert_eq!(fixture.trust(Some("plugins.lock"), &[]), "locked");
+    let pinned = serde_json::from_value(json!({ "sha256": [hash] })).unwrap();
+    assert_eq!(
+        fixture.registry(&pinned).unwrap().verify(&fixture.file()).unwrap().trust.to_string(),
+        "pinned"
+    );
+    fs::write(fixture.file(), plugin("two")).unwrap();
+    assert!(fixture.registry(&pinned).unwrap().files()[0].result.is_err());
+}
+
+#[test]
+fn a_shipped_plugin_needs_no_approval_if_only_the_owner_can_write_the_list() {
+    let fixture = Fixture::new();
+    fixture.lock(&[fixture.install("before the upgrade")]);
+    let (list, key) =
+        (fixture.path("shipped.sha256"), "RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3");
+    fs::write(&list, format!("{}  libplugin_faulty.so\n", fixture.install("shipped"))).unwrap();
+    for (mark, mode, expected) in
+        [("shipped", 0o644, true), ("shipped", 0o666, false), ("foreign", 0o644, false)]
+    {
+        fixture.install(mark);
+        fs::set_permissions(&list, Permissions::from_mode(mode)).unwrap();
+        for config in [fixture.config(Some("plugins.lock"), &[]), fixture.config(None, &[key])] {
+            let mut registry = PluginRegistry::scan(&fixture.path("plugins")).with_shipped_list(&list);
+            registry.apply_config(&config).unwrap();
+            assert_eq!(registry.files()[0].result.is_ok(), expected, "{mark} {mode:o}");
+        }
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::{
     any::Any,
+    backtrace::{Backtrace, BacktraceStatus},
     cell::{Cell, RefCell},
     future::{Future, poll_fn},
     panic::{self, AssertUnwindSafe, PanicHookInfo},
@@ -22,6 +23,9 @@ thread_local! {
     /// Message of the last panic within a guard.
     static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
+
+/// Each frame has up to two lines.
+const BACKTRACE_LINES_MAX: usize = 40;
 
 static HOOK: Once = Once::new();
 
@@ -75,11 +79,25 @@ fn note(info: &PanicHookInfo<'_>) {
         None => message.to_owned(),
     };
     tracing::error!("panicked: {text}");
+    log_backtrace();
     LAST.with(|last| {
         if let Ok(mut last) = last.try_borrow_mut() {
             *last = Some(text);
         }
     });
+}
+
+/// Logs the callers of the code that has panicked, if `RUST_BACKTRACE` is set.
+fn log_backtrace() {
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        let text = backtrace.to_string();
+        // The frames before this marker of the standard library are those of the hook.
+        let frames = text.split_once("__rust_end_short_backtrace").map_or(&*text, |(_, frames)| frames);
+        for line in frames.lines().skip(2).take(BACKTRACE_LINES_MAX) {
+            tracing::error!("backtrace: {line}");
+        }
+    }
 }
 
 impl Panicked {

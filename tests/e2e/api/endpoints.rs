@@ -31,7 +31,7 @@ async fn a_follower_receives_only_complete_lists_also_across_a_restart() {
         write_file(
             &path,
             &json!([{ "name": "a@a", "attributes": { "service": "db", "tags": tags } }]).to_string(),
-        )
+        );
     };
     let config = format!(
         "node = {{ name = 'me@h', service = 'db', addresses = ['me:1'] }}\n\

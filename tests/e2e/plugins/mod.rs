@@ -6,5 +6,6 @@ mod conformance;
 mod directory;
 mod faulty_strategies;
 mod frozen_abi;
+mod install;
 mod isolation;
 mod verification;

@@ -319,6 +319,21 @@ fn add_plugins(metrics: &mut Exposition, backend: &dyn Backend, topologies: &[To
         "Restarts of strategies, by topology, and of connectors.",
         strategies.chain(connectors),
     );
+    let versions = topologies.iter().filter_map(|it| {
+        Some((
+            [
+                ("topology", it.name.as_str()),
+                ("strategy", &it.strategy),
+                ("version", it.plugin_version.as_ref()?),
+            ],
+            1.0,
+        ))
+    });
+    metrics.gauge(
+        "cluster_plugin_info",
+        "Always 1. The labels have the version of the plugin of a strategy.",
+        versions,
+    );
     let files = counters.plugin_files();
     let refused = files.refused.values().sum();
     let states = [("usable", files.usable), ("rejected", refused)];

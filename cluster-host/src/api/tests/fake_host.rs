@@ -104,6 +104,7 @@ pub(crate) fn topology() -> Topology {
     Topology {
         name: "gossip".parse().unwrap(),
         strategy: "gossip".to_owned(),
+        plugin_version: Some("1.2.0".to_owned()),
         plugin: Some("strategy-gossip".to_owned()),
         isolation: cluster_client::Isolation::InProcess,
         connector: "none".to_owned(),

@@ -6,7 +6,6 @@ mod daemon;
 mod discovery;
 mod examine;
 mod failure_detector;
-mod files;
 mod machine;
 mod member;
 mod report;
@@ -27,11 +26,11 @@ use serde::Serialize;
 
 use self::{
     examine::DoctorRequest,
-    files::Files,
     report::{Entry, Report},
 };
 use super::{
     ApiArgs, Exit,
+    daemon_files::Files,
     logging::{self, LogFormat, LogLevel},
     output::{Cell, Colour, Table, plain},
     plugins::{self, DirectoryArgs},
@@ -119,7 +118,7 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (api, instance, credentials) = args.api.parts();
     let files = if args.config.is_some() {
-        Files { config: args.config, plugins: None }
+        Files { config: args.config, plugins: Vec::new() }
     } else {
         let client = if args.without_daemon {
             None
@@ -133,12 +132,8 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
         "--topology and --node need --config"
     );
     // Errors of the plugin directory are reported if a topology needs a plugin.
-    let mut registry = match files.plugins {
-        Some(of_daemon) if args.directory.plugins == plugins::default_directory() => {
-            plugins::registry(&of_daemon)?
-        }
-        _ => plugins::registry(&args.directory.plugins)?,
-    };
+    let is_given = files.plugins.is_empty() || !args.directory.is_default();
+    let mut registry = plugins::registry(if is_given { &args.directory.plugins } else { &files.plugins })?;
     let request = DoctorRequest {
         config: files.config,
         topology: args.topology,

@@ -3,10 +3,10 @@
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_plugin::{PluginFile, PluginRegistry, inspect_and_hash};
+use cluster_plugin::{PluginFile, inspect_content};
 
-use super::{configured, exports, without_path};
-use crate::cli::{Exit, print_error};
+use super::{configured, exports, registry, without_path};
+use crate::cli::{Exit, output::plain, print_error};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct InspectArgs {
@@ -18,7 +18,7 @@ pub(super) struct InspectArgs {
 }
 
 pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let inspected = match inspect_and_hash(&args.file) {
+    let inspected = match inspect_content(&args.file) {
         Ok(inspected) => inspected,
         Err(refusal) => {
             print_error(&refusal);
@@ -33,6 +33,7 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
     if let Some(glibc) = inspected.glibc_needed {
         line("glibc", &format!("{glibc} or newer"))?;
     }
+    line("needs", &plain(&inspected.libraries.join(", ")))?;
     line("built", &format!("ABI {}, SDK {}, rustc {}", manifest.abi(), manifest.sdk, manifest.rustc))?;
     if let Some(content) = inspected.content {
         line("sha256", &content.to_string())?;
@@ -41,7 +42,7 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
         return Ok(Exit::Success.into());
     };
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let mut registry = PluginRegistry::scan(directory.unwrap_or_else(|| ".".as_ref()));
+    let mut registry = registry(&[directory.unwrap_or_else(|| ".".as_ref()).to_owned()])?;
     registry.apply_config(&configured(config)?)?;
     let file = registry.files().iter().find(|file| file.path.file_name() == args.file.file_name());
     let (state, exit) = match file {

@@ -98,7 +98,8 @@ fn inspect_all(directory: &DirectoryArgs) -> Result<Option<Vec<InspectedPlugin>>
         }
     }
     if inspected_files.is_empty() && !has_errors {
-        print_error(&format_args!("there is no plugin file in {}", directory.plugins.display()));
+        let directories = Vec::from_iter(directory.plugins.iter().map(|it| it.to_string_lossy()));
+        print_error(&format_args!("there is no plugin file in {}", directories.join(", ")));
         has_errors = true;
     }
     Ok((!has_errors).then_some(inspected_files))

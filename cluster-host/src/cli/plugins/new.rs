@@ -117,6 +117,8 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
 const CARGO: &str = include_str!("../../../templates/cargo.toml.template");
 const CLIPPY: &str = include_str!("../../../templates/clippy.toml.template");
 const GITIGNORE: &str = include_str!("../../../templates/gitignore.template");
+const RELEASE: &str = include_str!("../../../templates/release.sh");
+const WORKFLOW: &str = include_str!("../../../templates/release.yml");
 const README: &str = include_str!("../../../templates/README.md.template");
 
 /// Maximum mode of new directories. A plugin is not loaded if other users can write to its directory.
@@ -161,6 +163,8 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         ("Cargo.toml", manifest.as_str()),
         ("clippy.toml", CLIPPY),
         (".gitignore", GITIGNORE),
+        ("release.sh", RELEASE),
+        (".github/workflows/release.yml", WORKFLOW),
         ("README.md", README),
         ("cluster.toml", kind.cluster),
         ("src/lib.rs", kind.code),
@@ -176,7 +180,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     writeln!(out, "{shown}: a {} {}, ready to build. Next:", kind.word, args.name)?;
     writeln!(out, "  cd {shown} && cargo test && cargo build")?;
     writeln!(out, "  {test}")?;
-    writeln!(out, "  install -d plugins && install -m 644 target/debug/{file} plugins/")?;
+    writeln!(out, "  cluster-host plugins install target/debug/{file} --plugins plugins")?;
     writeln!(out, "  {attempt}")?;
     if let Sdk::Version(version) = sdk {
         writeln!(

@@ -18,8 +18,8 @@ use crate::{
 };
 
 pub(super) const EXAMPLES: &str = "\
-The plugin runs with the rights of this user, outside of the sandbox. It announces no node, and connects none.
-The exit code is 1 if a check fails.
+The file is loaded in a plugin process, as by the daemon. The other checks run it outside of the sandbox, with the
+rights of this user. It announces no node, and connects none. The exit code is 1 if a check fails.
 
 Examples:
   cluster-host plugins test target/debug/libstrategy_roster.so --config '{ path = \"nodes.txt\" }'
@@ -45,11 +45,17 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let config =
         config::inline(&args.config, &|name| std::env::var(name).ok()).map_err(|reason| anyhow!(reason))?;
     if std::env::var_os(WORKER).is_some() {
-        test_conformance(&args.file, args.name.as_deref(), &config, &mut |progress| {
-            let line = format!("\n{PREFIX}{}\n", serde_json::json!(Some(progress)));
-            // Without a reader, the parent process has ended.
-            out.write_all(line.as_bytes()).and_then(|()| out.flush()).unwrap_or_default();
-        });
+        test_conformance(
+            &platform::this_program()?,
+            &args.file,
+            args.name.as_deref(),
+            &config,
+            &mut |progress| {
+                let line = format!("\n{PREFIX}{}\n", serde_json::json!(Some(progress)));
+                // Without a reader, the parent process has ended.
+                out.write_all(line.as_bytes()).and_then(|()| out.flush()).unwrap_or_default();
+            },
+        );
         writeln!(out, "\n{PREFIX}null")?;
         out.flush()?;
         return Ok(Exit::Success.into());

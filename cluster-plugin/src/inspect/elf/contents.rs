@@ -31,17 +31,28 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
 
     /// Returns the directories where the dynamic loader would look for the libraries of the plugin first.
     pub(super) fn search_path(&self) -> Result<Option<String>, RejectReason> {
-        let Some(offset) = self.dynamic(elf::DT_RPATH).or_else(|| self.dynamic(elf::DT_RUNPATH)) else {
-            return Ok(None);
-        };
+        let offset = self.dynamic(elf::DT_RPATH).or_else(|| self.dynamic(elf::DT_RUNPATH));
+        offset.map(|offset| self.dynamic_string(offset)).transpose()
+    }
+
+    /// Returns the names of the libraries that the dynamic loader must find.
+    pub(super) fn libraries(&self) -> Result<Vec<String>, RejectReason> {
+        let needed = self.dynamic.iter().filter(|(tag, _)| *tag == elf::DT_NEEDED);
+        needed
+            .take(crate::inspect::library::LIBRARIES_MAX)
+            .map(|(_, offset)| self.dynamic_string(*offset))
+            .collect()
+    }
+
+    fn dynamic_string(&self, offset: u64) -> Result<String, RejectReason> {
         let (_, strings) = self
             .sections
             .dynamic(self.endian, self.data)
             .map_err(damaged)?
             .ok_or_else(|| RejectReason::Damaged("there is no dynamic table".to_owned()))?;
         let strings = self.sections.strings(self.endian, self.data, strings).map_err(damaged)?;
-        let path = u32::try_from(offset).ok().and_then(|offset| strings.get(offset).ok());
-        Ok(Some(String::from_utf8_lossy(path.unwrap_or_default()).into_owned()))
+        let text = u32::try_from(offset).ok().and_then(|offset| strings.get(offset).ok());
+        Ok(String::from_utf8_lossy(text.unwrap_or_default()).into_owned())
     }
 
     /// Whether the dynamic loader would have to change the code.

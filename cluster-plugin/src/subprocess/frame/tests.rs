@@ -44,6 +44,7 @@ fn to_plugin() -> Vec<ToPlugin<'static>> {
             plugin: PluginId::File("libplugin.so".into()),
             read: vec!["/etc".into(), "/srv".into()],
             write: Vec::new(),
+            core_dumps: false,
             hidden: vec!["/etc/secret".into()],
             memory_bytes_max: u64::MAX,
         }),

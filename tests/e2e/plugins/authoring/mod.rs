@@ -3,6 +3,7 @@
 
 mod guide;
 mod new;
+mod release;
 
 use std::{
     path::{Path, PathBuf},

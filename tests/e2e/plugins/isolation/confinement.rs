@@ -33,7 +33,8 @@ memory_mib_max = 100
     names.retain(|(name, _)| {
         let is_proxy = name.to_ascii_uppercase().ends_with("_PROXY");
         !is_proxy
-            && !["PATH", "HOME", "LC_ALL", "TZ", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR"].contains(name)
+            && !["PATH", "HOME", "LC_ALL", "TZ", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "RUST_BACKTRACE"]
+                .contains(name)
     });
     assert_eq!(names, [("CLUSTER_TEST_KEY", "k"), ("LANG", "C"), ("REGION", "eu-1")], "{description}");
 

@@ -1,4 +1,4 @@
-//! Finds the configuration and the plugins that `doctor` checks without `--config`.
+//! Finds the configuration and the plugins of the daemon, for commands without `--config`.
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -15,7 +15,7 @@ const CONFIG_DEFAULT: &str = "cluster.toml";
 pub(super) struct Files {
     /// `None` if only the running daemon can be checked.
     pub(super) config: Option<PathBuf>,
-    pub(super) plugins: Option<PathBuf>,
+    pub(super) plugins: Vec<PathBuf>,
 }
 
 impl Files {
@@ -28,15 +28,16 @@ impl Files {
             // The daemon at a port may run on another machine.
             let is_here = matches!(client.address(), Address::Unix(_));
             return match daemon.config_file.map(PathBuf::from) {
-                Some(path) if is_here && is_trusted(&path) => {
-                    Self { config: Some(path), plugins: daemon.plugin_directory.map(PathBuf::from) }
-                }
-                Some(_) => Self { config: local, plugins: None },
-                None => Self { config: None, plugins: None },
+                Some(path) if is_here && is_trusted(&path) => Self {
+                    config: Some(path),
+                    plugins: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
+                },
+                Some(_) => Self { config: local, plugins: Vec::new() },
+                None => Self { config: None, plugins: Vec::new() },
             };
         }
         if local.is_none() && client.is_some_and(|it| it.address() != Client::local(instance).address()) {
-            return Self { config: None, plugins: None };
+            return Self { config: None, plugins: Vec::new() };
         }
         let of_service = |name: &str| Path::new(SYSTEM_DIRECTORY).join(name);
         let config = match instance {
@@ -44,7 +45,7 @@ impl Files {
             None if local.is_none() && of_service(CONFIG_DEFAULT).exists() => of_service(CONFIG_DEFAULT),
             None => CONFIG_DEFAULT.into(),
         };
-        Self { config: Some(config), plugins: None }
+        Self { config: Some(config), plugins: Vec::new() }
     }
 }
 

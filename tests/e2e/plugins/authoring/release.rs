@@ -1,0 +1,101 @@
+//! A new plugin is released, and reaches a running cluster through a web server.
+
+use std::{fs, path::Path};
+
+use test_support::{
+    server::{Reply, Server},
+    write_file,
+};
+
+use super::{command, run};
+use crate::harness::{
+    clients::metric,
+    host::{Host, Launch, Plugins, outcome, private_directory},
+    recipe,
+};
+
+/// Builds a release for both processors, without optimisation. Returns the command that installs it.
+fn release(project: &Path, server: &Server) -> String {
+    let target = Path::new(env!("CARGO_BIN_EXE_cluster-host")).ancestors().nth(2).unwrap();
+    let mut shell = command(project, "sh");
+    shell
+        .args(["-c", "PATH=$0/cross/bin:$PATH sh release.sh"])
+        .arg(target)
+        .env("RELEASE_URL", server.url(""));
+    shell.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");
+    recipe::output(shell.env("CARGO_BUILD_BUILD_DIR", target.join("plugin-release")))
+}
+
+fn edit(file: &Path, old: &str, new: &str) {
+    let text = fs::read_to_string(file).unwrap();
+    assert!(text.contains(old), "{text}");
+    write_file(file, &text.replacen(old, new, 1));
+}
+
+#[test]
+#[ignore = "make test-real"]
+fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
+    let directory = private_directory();
+    run(directory.path(), "cluster-host", &["plugins", "new", "desks"]);
+    let project = directory.path().join("strategy-desks");
+    let dist = project.join("dist");
+    let server = Server::http(move |request| {
+        Reply::ok(fs::read(dist.join(request.line.split(['/', ' ']).nth(2).unwrap())).unwrap())
+    });
+    let machines = [1, 2].map(|number| {
+        let (plugins, config) =
+            (Plugins::with(&[]), format!("node.name = 'app@127.0.0.{number}'\n#topology"));
+        (Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() }), plugins)
+    });
+    let on_each = |line: &str| {
+        for (host, _) in &machines {
+            recipe::output(
+                command(directory.path(), "sh").args(["-c", line]).env("CLUSTER_HOST_API", host.api()),
+            );
+        }
+    };
+    let expect = |version: &str, health: &str| {
+        for (host, _) in &machines {
+            host.wait_for(version, || {
+                let (_, table, _) = outcome(&host.cli("topologies"));
+                (table.contains(&format!(".so {version}")) && table.contains(health)).then_some(())
+            });
+            host.wait_up(&["app@127.0.0.1", "app@127.0.0.2"]);
+            assert_eq!(host.view().count("node_down") + host.view().count("node_left"), 0);
+            host.wait_for("the log", || {
+                host.log().contains(&format!("(desks), version {version}")).then_some(())
+            });
+            assert_eq!(
+                metric(
+                    host,
+                    &format!(r#"cluster_plugin_info{{strategy="desks",topology="t",version="{version}"}}"#)
+                ),
+                1
+            );
+        }
+    };
+
+    on_each(&release(&project, &server));
+    assert_eq!(fs::read_dir(project.join("dist")).unwrap().count(), 3);
+    let installed = cluster_plugin::inspect(&machines[0].1.path().join("libstrategy_desks.so")).unwrap();
+    assert!(installed.glibc_needed.unwrap().to_string().as_str() <= "2.28");
+    for ((host, _), other) in machines.iter().zip([2, 1]) {
+        let topology = format!(
+            "topologies.t = {{ strategy = 'desks', connect = 'none', config.host = '127.0.0.{other}' }}"
+        );
+        edit(&host.config_file(), "#topology", &topology);
+    }
+    expect("0.1.0", "running");
+
+    edit(&project.join("Cargo.toml"), "0.1.0", "0.2.0");
+    on_each(&release(&project, &server));
+    expect("0.2.0", "running");
+
+    edit(&project.join("Cargo.toml"), "0.2.0", "0.3.0");
+    edit(&project.join("src/lib.rs"), "let host =", "std::process::abort(); let host =");
+    on_each(&release(&project, &server));
+    expect("0.3.0", "SIGABRT");
+
+    on_each("cluster-host plugins rollback strategy-desks");
+    expect("0.2.0", "running");
+}
