@@ -25,7 +25,7 @@
     'Elixir.Cluster.Strategy.Kubernetes.DNS' => {kubernetes_dns, [service, application_name]},
     'Elixir.Cluster.Strategy.Kubernetes.DNSSRV' => {kubernetes_dns_srv, [service, namespace, application_name]},
     'Elixir.Cluster.Strategy.DNSPoll' => {dns, [query, node_basename]},
-    'Elixir.Cluster.Strategy.Rancher' => {http, [url, headers, pointer, name_template]},
+    'Elixir.Cluster.Strategy.Rancher' => {http, [url, headers, select, name_template]},
     'Elixir.LibclusterPostgres.Strategy' =>
         {postgres, [url, password, sslmode, ca_file, client_cert, client_key, channel_name, cluster]}
 }).
@@ -156,8 +156,8 @@ config(http, #{node_basename := Name} = Config, _) ->
             Http = #{
                 url => <<"http://rancher-metadata/latest/self/service">>,
                 headers => #{'Accept' => <<"application/json">>},
-                pointer => <<"/containers">>,
-                name_template => <<Name/binary, "@{/ips/0}">>,
+                select => <<"$.containers[*]">>,
+                name_template => <<Name/binary, "@{ips[0]}">>,
                 interval => maps:get(polling_interval, Config, 5000)
             },
             {run, Http, ignored(maps:keys(maps:without([node_basename, polling_interval], Config)))};

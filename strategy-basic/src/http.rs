@@ -3,17 +3,24 @@
 mod blocking_query;
 mod next_page;
 #[cfg(test)]
+mod recipe_tests;
+#[cfg(test)]
 mod tests;
+mod token;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Reason, Result, Secret, View,
-    http::{HttpClient, HttpError, HttpOptions, Pagination, Response, Url},
+    http::{HttpClient, HttpError, HttpOptions, Pagination, Response, StatusCode, Url},
 };
+use tokio::time::Instant;
 
-use self::blocking_query::{BlockingQuery, WAIT_MAX};
-pub use self::next_page::NextPage;
+use self::{
+    blocking_query::{BlockingQuery, WAIT_MAX},
+    token::TokenSource,
+};
+pub use self::{next_page::NextPage, token::TokenConfig};
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping, ParsedNodes},
@@ -29,6 +36,7 @@ pub struct Http {
     client: HttpClient,
     mapping: Mapping,
     url: Url,
+    token: Option<TokenSource>,
     pagination: Option<Pagination>,
     blocking_query: Option<BlockingQuery>,
     known: KnownNodes,
@@ -84,6 +92,11 @@ parser_options! {
         /// `{ env = NAME }`.
         #[serde(default)]
         pub bearer: Option<Secret>,
+        /// Source of a bearer token that expires: `url` or `command`. The source returns the token, or JSON
+        /// with `access_token` and `expires_in`. The token is renewed after half of its lifetime, and after
+        /// the status 401. Not allowed together with `bearer`.
+        #[serde(default, deserialize_with = "TokenConfig::deserialize_option")]
+        pub token: Option<TokenConfig>,
         /// PEM file with the CA certificates for the server. Default: the certificates of the system.
         #[serde(default)]
         pub ca_file: Option<PathBuf>,
@@ -138,6 +151,14 @@ impl Discover for Http {
         if config.index_header.is_some() && config.next.is_some() {
             errors.push(ConfigError::new("index_header", "is not allowed together with next"));
         }
+        if let Some(token) = &config.token {
+            errors.extend(token.errors());
+            let has_header = config.headers.keys().any(|name| name.eq_ignore_ascii_case("authorization"));
+            if has_header || config.bearer.is_some() {
+                let message = "is not allowed together with bearer or the header authorization";
+                errors.push(ConfigError::new("token", message).with_help("remove one of these options"));
+            }
+        }
         errors
     }
 
@@ -156,6 +177,7 @@ impl Discover for Http {
             client: HttpClient::new(options),
             mapping: config.mapping(),
             url: config.url.clone(),
+            token: config.token.clone().map(|token| TokenSource::new(token, config.options())),
             pagination: config.next.clone().map(NextPage::into_pagination),
             blocking_query: config.index_header.clone().map(|header| BlockingQuery::new(header, wait)),
             known: KnownNodes::default(),
@@ -165,11 +187,7 @@ impl Discover for Http {
 
     async fn discover(&mut self, _: &HttpConfig, ctx: &Context) -> Result<View> {
         let mut nodes = None;
-        let error = self.fetch_pages(&mut nodes, ctx).await.err().map(|err| FetchError {
-            reason: err.reason(),
-            is_denied: err.is_denied(),
-            retry_after: err.retry_after(),
-        });
+        let error = self.fetch(&mut nodes, ctx).await.err();
         self.retry_after = error.as_ref().and_then(|error| error.retry_after);
         self.known.handle_fetch(ctx, nodes, error)
     }
@@ -183,34 +201,64 @@ impl Discover for Http {
 }
 
 impl Http {
-    /// Adds the nodes of each page, up to the first page that fails.
-    async fn fetch_pages(&mut self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
-        if let Some(query) = &mut self.blocking_query {
-            let page = query.send(self.client.get(&self.url)).await?;
-            return self.add(&page, nodes, ctx);
+    /// Reads the list. If the server refuses the token of an earlier lookup, starts again with a new token.
+    async fn fetch(&mut self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), FetchError> {
+        if let Some(token) = self.token.as_ref().and_then(|source| source.current(Instant::now())) {
+            match self.fetch_pages(Some(&token), nodes, ctx).await {
+                Err(error) if error.status() == Some(StatusCode::UNAUTHORIZED) => *nodes = None,
+                result => return Ok(result?),
+            }
         }
-        let request = self.client.get(&self.url).revalidated();
-        let Some(pagination) = &self.pagination else {
-            let page = request.send().await?;
-            return self.add(&page, nodes, ctx);
+        let token = match &mut self.token {
+            Some(source) => Some(source.renew(Instant::now()).await?),
+            None => None,
         };
-        let mut pages = request.pages(pagination.clone());
-        while let Some(page) = pages.next().await? {
-            self.add(&page, nodes, ctx)?;
+        Ok(self.fetch_pages(token.as_ref(), nodes, ctx).await?)
+    }
+
+    /// Adds the nodes of each page, up to the first page that fails.
+    async fn fetch_pages(
+        &mut self,
+        token: Option<&Secret>,
+        nodes: &mut Option<ParsedNodes>,
+        ctx: &Context,
+    ) -> Result<(), HttpError> {
+        let mut request = self.client.get(&self.url);
+        if let Some(token) = token {
+            request = request.bearer(token);
         }
-        Ok(())
+        let mut last = None;
+        if let Some(query) = &mut self.blocking_query {
+            let page = query.send(request).await?;
+            self.add(last.insert(page), nodes, ctx)?;
+        } else if let Some(pagination) = &self.pagination {
+            let mut pages = request.revalidated().pages(pagination.clone());
+            while let Some(page) = pages.next().await? {
+                self.add(last.insert(page), nodes, ctx)?;
+            }
+        } else {
+            let page = request.revalidated().send().await?;
+            self.add(last.insert(page), nodes, ctx)?;
+        }
+        last.zip(nodes.as_mut()).map_or(Ok(()), |(page, nodes)| check_last_page(&page, nodes))
     }
 
     fn add(&self, page: &Response, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
         ctx.count("pages", 1);
         ctx.count("unchanged_pages", u64::from(page.is_unchanged()));
         let parsed =
-            parser::parse(page.bytes(), &self.mapping).map_err(|err| page.unexpected(err.reason()))?;
+            parser::parse_page(page.bytes(), &self.mapping).map_err(|err| page.unexpected(err.reason()))?;
         nodes.get_or_insert_default().extend(parsed);
-        if self.pagination.is_none() && (page.next_link().is_some() || page.header(NOMAD_NEXT).is_some()) {
-            let help = "set next to read all pages, or request all nodes in one page";
-            return Err(page.unexpected(Reason::new("the list has further pages").with_help(help)));
-        }
         Ok(())
     }
+}
+
+/// Marks the list as partial and fails if the last page announces another page: `next` is missing or wrong.
+fn check_last_page(page: &Response, nodes: &mut ParsedNodes) -> Result<(), HttpError> {
+    let link = page.next_link().map(|_| "link");
+    let nomad = page.header(NOMAD_NEXT).is_some_and(|token| !token.is_empty()).then_some(NOMAD_NEXT);
+    let Some(place) = nodes.next_page.or(link).or(nomad) else { return Ok(()) };
+    nodes.is_partial = true;
+    let help = format!("set next to follow {place:?}, or request all nodes in one page");
+    Err(page.unexpected(Reason::new("the list has further pages").with_help(help)))
 }

@@ -20,7 +20,7 @@ mod testing;
 
 pub use exec::{Exec, ExecConfig};
 pub use file::{File, FileConfig};
-pub use http::{Http, HttpConfig, NextPage};
-pub use parser::{Field, FieldError, Pointer, PointerError, Port, ReadyValues};
+pub use http::{Http, HttpConfig, NextPage, TokenConfig};
+pub use parser::{Field, FieldTemplate, PathError, Port, ReadyValues, Selection};
 
 cluster_sdk::export_plugin!(discover: [Exec, Http], strategies: [File]);

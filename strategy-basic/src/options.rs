@@ -19,16 +19,17 @@ macro_rules! parser_options {
         #[schemars(crate = "cluster_sdk::schemars")]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// JSON pointer to the list, for example "/data/instances". Default: the complete document if it
-            /// is a list, otherwise its key "nodes".
+            /// JSONPath (RFC 9535) of the items, for example `"$.servers[*]"` or
+            /// `"$.servers[?@.role == 'web']"`. Default: the items of the document if it is a list, otherwise
+            /// those of its key "nodes".
             #[serde(default)]
-            pub pointer: Option<crate::parser::Pointer>,
-            /// Template for the names of nodes, with fields of an item: "app@{Address}", "app@{Node.Address}"
-            /// for a nested field, or "app@{/Node/Address}" with a JSON pointer. "app@{value}" uses a string
-            /// or a line. "app@{Service.Address|Node.Address}" uses the first field that is not empty.
+            pub select: Option<crate::parser::Selection>,
+            /// Template for the names of nodes, with fields of an item: `"app@{Node.Address}"` or
+            /// `"app@{ips[0]}"`. A field is a JSONPath whose `$.` is optional. Its first value that is not
+            /// empty is used. "app@{value}" uses a string or a line.
             /// Default: a string or a line is the name, and an object has the key "name".
             #[serde(default)]
-            pub name_template: Option<cluster_sdk::NameTemplate>,
+            pub name_template: Option<crate::parser::FieldTemplate>,
             /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of
             /// strings. If an item has none of these fields, connectors use the host part of its name.
             /// Default: "addresses" and "address".
@@ -43,17 +44,17 @@ macro_rules! parser_options {
             #[serde(default)]
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
             /// Fields and the values that they have in a ready node, for example `{ status = "running" }` or
-            /// `{ "Checks.*.Status" = ["passing", "warning"] }`. `*` stands for each item of a list. A node
+            /// `{ "Checks[*].Status" = ["passing", "warning"] }`. Each selected value must match. A node
             /// that is not ready stays a member and keeps its connection, but is not connected again.
             /// Default: a node is ready unless its key "ready" is false.
             #[serde(default)]
-            pub ready: Option<std::collections::BTreeMap<String, crate::parser::ReadyValues>>,
+            pub ready: Option<std::collections::BTreeMap<crate::parser::Field, crate::parser::ReadyValues>>,
         }
 
         impl $config {
             pub(crate) fn mapping(&self) -> crate::parser::Mapping {
                 crate::parser::Mapping {
-                    pointer: self.pointer.clone(),
+                    select: self.select.clone(),
                     name: self.name_template.clone(),
                     addresses: self.addresses.clone(),
                     port: self.port.clone(),
@@ -65,6 +66,18 @@ macro_rules! parser_options {
     };
 }
 pub(crate) use parser_options;
+
+/// Returns the errors of the option `command`.
+pub(crate) fn command_errors(command: &[String]) -> Vec<cluster_sdk::ConfigError> {
+    let mut errors = Vec::new();
+    if command.first().is_none_or(String::is_empty) {
+        errors.push(cluster_sdk::ConfigError::new("command", "is empty; write [\"PROGRAM\", \"ARGUMENT\"]"));
+    }
+    for (place, _) in command.iter().enumerate().filter(|(_, word)| word.contains('\0')) {
+        errors.push(cluster_sdk::ConfigError::new(format!("command[{place}]"), "contains a NUL byte"));
+    }
+    errors
+}
 
 /// Returns the error of an interval that is too short or too long.
 pub(crate) fn interval_error(interval: cluster_sdk::ConfigDuration) -> Option<cluster_sdk::ConfigError> {

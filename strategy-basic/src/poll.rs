@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_sdk::{Context, Reason, Result, View, anyhow::bail};
+use cluster_sdk::{Context, Reason, Result, View, anyhow::bail, http::HttpError};
 
 use crate::parser::ParsedNodes;
 
@@ -18,6 +18,18 @@ pub(crate) struct FetchError {
     pub(crate) is_denied: bool,
     /// Shortest delay before the next fetch.
     pub(crate) retry_after: Option<Duration>,
+}
+
+impl From<Reason> for FetchError {
+    fn from(reason: Reason) -> Self {
+        Self { reason, is_denied: false, retry_after: None }
+    }
+}
+
+impl From<HttpError> for FetchError {
+    fn from(error: HttpError) -> Self {
+        Self { reason: error.reason(), is_denied: error.is_denied(), retry_after: error.retry_after() }
+    }
 }
 
 impl KnownNodes {

@@ -11,7 +11,7 @@ use cluster_sdk::{
 };
 
 use crate::{
-    options::{interval_error, parser_options},
+    options::{command_errors, interval_error, parser_options},
     parser::{self, Mapping, ParsedNodes},
     poll::KnownNodes,
 };
@@ -75,13 +75,8 @@ impl Discover for Exec {
 
     fn validate(config: &ExecConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors: Vec<ConfigError> = interval_error(config.interval).into_iter().collect();
+        errors.extend(command_errors(&config.command));
         let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
-        if config.command.first().is_none_or(String::is_empty) {
-            error("command", "is empty; write [\"PROGRAM\", \"ARGUMENT\"]".to_owned());
-        }
-        for (place, _) in config.command.iter().enumerate().filter(|(_, word)| word.contains('\0')) {
-            error(&format!("command[{place}]"), "contains a NUL byte".to_owned());
-        }
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&config.timeout.get()) {
             let timeout = config.timeout;
             error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));

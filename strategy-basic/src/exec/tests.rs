@@ -203,7 +203,7 @@ fn kills_the_running_command_when_the_topology_stops() {
 fn rejects_invalid_options() {
     check_config(
         "exec",
-        json!({ "command": ["a"], "name_template": "app@{ip}", "port": 1, "pointer": "" }),
+        json!({ "command": ["a"], "name_template": "app@{ip}", "port": 1, "select": "$[*]" }),
         &[],
     );
     check_config("exec", json!({ "command": [] }), &["command: is empty"]);
@@ -221,12 +221,12 @@ fn rejects_invalid_options() {
     );
     check_config(
         "exec",
-        json!({ "command": ["a"], "pointer": "a", "name_template": "app", "port": 0, "addresses": [""] }),
+        json!({ "command": ["a"], "select": "a", "name_template": "app", "port": 0, "addresses": [""] }),
         &[
-            "addresses[0]: is empty; write a field",
+            "addresses[0]: \"\" is not a valid JSONPath; write",
             "name_template: \"app\" has no placeholder",
-            "pointer: \"a\" is not a JSON pointer; write one that begins with a slash",
             "port: is not a port from 1 to 65535",
+            "select: \"a\" selects only one value; to select the items of a list, write \"a[*]\"",
         ],
     );
 }

@@ -8,8 +8,6 @@ use cluster_sdk::{
     serde::{Deserialize, Deserializer, de},
 };
 
-use crate::parser::Pointer;
-
 /// Location of the next page: `"link"`, `"/links/next"`, `{ pointer = …, query = … }` or
 /// `{ header = …, query = … }`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +17,7 @@ pub struct NextPage(Pagination);
 #[serde(crate = "cluster_sdk::serde", untagged, deny_unknown_fields)]
 enum NextPageOption {
     Name(String),
-    Token { pointer: Pointer, query: String },
+    Token { pointer: String, query: String },
     Header { header: String, query: String },
 }
 
@@ -41,10 +39,10 @@ impl<'de> Deserialize<'de> for NextPage {
         Ok(Self(match NextPageOption::deserialize(deserializer).map_err(|_error| invalid())? {
             NextPageOption::Name(name) if name == "link" => Pagination::Link,
             NextPageOption::Name(name) if name.starts_with('/') => Pagination::Url(name),
-            NextPageOption::Name(_) => return Err(invalid()),
-            NextPageOption::Token { pointer, query } => {
-                Pagination::Token { pointer: pointer.as_str().to_owned(), query }
+            NextPageOption::Token { pointer, query } if pointer.starts_with('/') => {
+                Pagination::Token { pointer, query }
             }
+            NextPageOption::Name(_) | NextPageOption::Token { .. } => return Err(invalid()),
             NextPageOption::Header { header, query } => Pagination::Header { header, query },
         }))
     }

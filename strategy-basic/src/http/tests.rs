@@ -162,6 +162,16 @@ fn a_first_page_is_not_the_complete_list() {
 }
 
 #[test]
+fn a_key_for_the_next_page_is_an_error_if_next_is_missing_or_wrong() {
+    let server = Server::http(|_| Reply::ok(r#"{ "nodes": ["a@h"], "nextPageToken": "2" }"#));
+    for options in [json!({}), json!({ "next": { "pointer": "/nextToken", "query": "page" } })] {
+        let host = start(&server, options);
+        assert_eq!(wait_names(&host, &["a@h"]).completeness, Completeness::Partial);
+        assert!(wait_reason(&host).contains("further pages; set next to follow \"/nextPageToken\""));
+    }
+}
+
+#[test]
 fn a_node_that_moves_to_the_next_page_is_no_conflict() {
     let server = Server::http(|request| {
         if request.line.ends_with("page=2") {
@@ -210,8 +220,8 @@ fn reports_invalid_responses_as_errors() {
         (1, "line 1: node name \"<html>welcome</html>\" is not of the form name@host; check the URL"),
         (
             2,
-            "expected a list at the JSON pointer \"/nodes\", found nothing; \
-             set pointer to the JSON pointer of the list",
+            "expected a list for \"$.nodes[*]\", found nothing; \
+             set select to the JSONPath of the items",
         ),
         (3, "502 Bad Gateway; read the log of the server"),
     ] {
@@ -252,7 +262,7 @@ fn rejects_invalid_options() {
         json!({ "pointer": "/next", "query": "page" }),
         json!({ "header": "X-Next", "query": "page" }),
     ] {
-        check(json!({ "next": next, "pointer": "/nodes", "bearer": { "env": "TOKEN" } }), &[]);
+        check(json!({ "next": next, "select": "$.nodes[*]", "bearer": { "env": "TOKEN" } }), &[]);
     }
     for next in [
         json!("next"),

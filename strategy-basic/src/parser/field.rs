@@ -1,6 +1,6 @@
-//! Options that name a place in JSON: JSON pointers, fields and ports.
+//! Options that name a place in JSON: fields and ports.
 
-use std::{borrow::Cow, fmt, str::FromStr};
+use std::{borrow::Cow, cmp::Ordering, fmt, str::FromStr};
 
 use cluster_sdk::{
     schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
@@ -8,27 +8,14 @@ use cluster_sdk::{
     serde_json::Value,
 };
 
+use super::path::{JsonPath, PathError};
+
 /// Field that is the complete item, if the item is a string or a line.
 const ITEM: &str = "value";
 
-/// JSON pointer (RFC 6901): `""` is the complete document, `/data/0` the first item of `data`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pointer(String);
-
-/// Error of a string that is not a JSON pointer.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a JSON pointer; write one that begins with a slash, for example \"/data/nodes\"")]
-pub struct PointerError(String);
-
-/// Field of an item: `Address`, `Node.Address`, or the JSON pointer `/Node/Address`. Of several fields, as in
-/// `Service.Address|Node.Address`, the first one that is not empty is used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Field(String);
-
-/// Error of an empty field name.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("is empty; write a field, for example \"Address\", \"Node.Address\" or \"/Node/Address\"")]
-pub struct FieldError;
+/// JSONPath within an item, such as `Node.Address` or `$['private-ip']`. Fields are compared by their text.
+#[derive(Debug, Clone)]
+pub struct Field(JsonPath);
 
 /// Port of an address: a number, or the field that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,39 +26,55 @@ pub enum Port {
     Field(Field),
 }
 
-impl Pointer {
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl FromStr for Pointer {
-    type Err = PointerError;
-
-    fn from_str(text: &str) -> Result<Self, PointerError> {
-        if text.is_empty() || text.starts_with('/') {
-            return Ok(Self(text.to_owned()));
-        }
-        Err(PointerError(text.chars().take(80).collect()))
-    }
-}
-
 impl Field {
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
+    pub(super) fn as_str(&self) -> &str {
+        self.0.as_str()
     }
 
-    /// Returns the value of the field. A field that is null counts as missing.
-    pub(super) fn of<'a>(&self, item: &'a Value) -> Option<&'a Value> {
-        find(item, &self.0).filter(|value| !value.is_null())
+    /// Returns the first value that is neither null nor an empty string.
+    pub(super) fn first<'a>(&self, item: &'a Value) -> Option<&'a Value> {
+        self.values(item).into_iter().find(|value| !value.is_null() && value.as_str() != Some(""))
+    }
+
+    pub(super) fn values<'a>(&self, item: &'a Value) -> Vec<&'a Value> {
+        if self.is_item(item) { vec![item] } else { self.0.values(item) }
+    }
+
+    /// Returns all values, or `None` if a value is missing.
+    pub(super) fn required_values<'a>(&self, item: &'a Value) -> Option<Vec<&'a Value>> {
+        if self.is_item(item) { Some(vec![item]) } else { self.0.required_values(item) }
+    }
+
+    fn is_item(&self, item: &Value) -> bool {
+        item.is_string() && self.as_str() == ITEM
     }
 }
 
 impl FromStr for Field {
-    type Err = FieldError;
+    type Err = PathError;
 
-    fn from_str(text: &str) -> Result<Self, FieldError> {
-        if text.is_empty() { Err(FieldError) } else { Ok(Self(text.to_owned())) }
+    fn from_str(text: &str) -> Result<Self, PathError> {
+        text.parse().map(Self)
+    }
+}
+
+impl PartialEq for Field {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for Field {}
+
+impl PartialOrd for Field {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Field {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_str().cmp(other.as_str())
     }
 }
 
@@ -112,33 +115,6 @@ impl JsonSchema for Port {
     }
 }
 
-/// Returns the value of a field or a placeholder.
-pub(super) fn find<'a>(item: &'a Value, name: &str) -> Option<&'a Value> {
-    let values = name.split('|').filter_map(|name| match item {
-        Value::String(_) if name == ITEM => Some(item),
-        _ if name.starts_with('/') => item.pointer(name),
-        _ => item.get(name).or_else(|| name.split('.').try_fold(item, |value, key| value.get(key))),
-    });
-    values.min_by_key(|value| value.is_null() || value.as_str() == Some(""))
-}
-
-/// Returns the values of a field in which `*` stands for each item of a list. Returns `None` if a value is
-/// missing.
-pub(super) fn find_all<'a>(item: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
-    let (list, rest) = if name.starts_with('/') { name.split_once("/*") } else { name.split_once(".*") }
-        .map_or((name, None), |(list, rest)| (list, Some(rest.trim_start_matches('.'))));
-    match (find(item, list)?, rest) {
-        (value, None) => Some(vec![value]),
-        // Servers that are written in Go return null for an empty list.
-        (Value::Null, Some(_)) => Some(Vec::new()),
-        (list, Some("")) => Some(list.as_array()?.iter().collect()),
-        (list, Some(rest)) => {
-            let values: Option<Vec<_>> = list.as_array()?.iter().map(|item| find_all(item, rest)).collect();
-            Some(values?.concat())
-        }
-    }
-}
-
 /// Returns a string, a number or a boolean as text.
 pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
     match value {
@@ -148,7 +124,6 @@ pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
     }
 }
 
-cluster_sdk::string_option!(Pointer, "pattern": "^(/.*)?$", "examples": ["/nodes"]);
 cluster_sdk::string_option!(Field, "minLength": 1);
 
 /// Returns the type of a JSON value for error messages.

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use cluster_sdk::{Node, NodeError, NodeName, Reason, TemplateValues, UnnamedError, serde_json::Value};
+use cluster_sdk::{Node, NodeError, NodeName, Reason, UnnamedError, serde_json::Value};
 
 use super::{
-    field::{Field, Port, find, find_all, text, type_name},
+    field::{Port, text, type_name},
     mapping::Mapping,
 };
 
@@ -57,15 +57,6 @@ impl ItemError {
     }
 }
 
-/// Values of an item for the placeholders of a template.
-struct Item<'a>(&'a Value);
-
-impl TemplateValues for Item<'_> {
-    fn value(&self, placeholder: &str) -> Option<Cow<'_, str>> {
-        text(find(self.0, placeholder)?)
-    }
-}
-
 /// Returns the node of an item. An error contains the name of the node, if the item has one.
 pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<NodeName>, ItemError)> {
     let name = name(item, mapping).map_err(|error| (None, error))?;
@@ -74,7 +65,7 @@ pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<Nod
 
 fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     let name = match (item, &mapping.name) {
-        (Value::Object(_) | Value::String(_), Some(template)) => return Ok(template.name(&Item(item))?),
+        (Value::Object(_) | Value::String(_), Some(template)) => return Ok(template.name(item)?),
         (Value::String(name), None) => name,
         (Value::Object(_), None) => match item.get("name").and_then(Value::as_str) {
             Some(name) => name,
@@ -102,14 +93,14 @@ fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, Ite
         node = node.with_not_ready();
     }
     let attributes = attributes(item, mapping)?;
-    let attributes = attributes.iter().map(|(key, value)| (*key, value.as_ref()));
+    let attributes = attributes.iter().map(|(key, value)| (*key, value.as_str()));
     checked(&node.with_attributes(attributes))
 }
 
 /// Rejects unknown keys if no option maps the fields, because a misspelled key would have no effect. With
 /// such options, the format is defined by a third party.
 fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
-    let Mapping { pointer: _, name, addresses, port, attributes, ready } = mapping;
+    let Mapping { select: _, name, addresses, port, attributes, ready } = mapping;
     let has_port_field = matches!(port, Some(Port::Field(_)));
     if name.is_some() || addresses.is_some() || has_port_field || attributes.is_some() || ready.is_some() {
         return Ok(());
@@ -137,7 +128,9 @@ fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<Cow<'a, str>>
     match &mapping.addresses {
         Some(fields) => {
             for field in fields {
-                field.of(item).map_or(Ok(()), |value| add(field.as_str(), value))?;
+                for value in field.values(item).into_iter().filter(|value| !value.is_null()) {
+                    add(field.as_str(), value)?;
+                }
             }
         }
         None => {
@@ -156,7 +149,7 @@ fn port(item: &Value, mapping: &Mapping) -> Result<Option<u16>, ItemError> {
         Some(Port::Field(field)) => field,
     };
     let missing = || ItemError::Missing { field: field.as_str().to_owned(), option: "port" };
-    let value = field.of(item).ok_or_else(missing)?;
+    let value = field.first(item).ok_or_else(missing)?;
     let text = text(value).ok_or_else(|| wrong(field.as_str(), value, "a port"))?;
     let port = text.parse().ok().filter(|port| *port > 0);
     port.map(Some)
@@ -179,42 +172,42 @@ fn is_ready(item: &Value, mapping: &Mapping) -> Result<bool, ItemError> {
     };
     let mut is_ready = true;
     for (field, ready) in conditions {
-        let missing = || ItemError::Missing { field: field.clone(), option: "ready" };
-        for value in find_all(item, field).ok_or_else(missing)? {
+        let missing = || ItemError::Missing { field: field.as_str().to_owned(), option: "ready" };
+        for value in field.required_values(item).ok_or_else(missing)? {
             is_ready &= match text(value) {
                 Some(text) => ready.contains(&text),
                 None if value.is_null() => false,
-                None => return Err(wrong(field, value, "a string, a number or a boolean")),
+                None => return Err(wrong(field.as_str(), value, "a string, a number or a boolean")),
             };
         }
     }
     Ok(is_ready)
 }
 
-fn attributes<'a>(item: &'a Value, mapping: &'a Mapping) -> Result<Vec<(&'a str, Cow<'a, str>)>, ItemError> {
+fn attributes<'a>(item: &'a Value, mapping: &'a Mapping) -> Result<Vec<(&'a str, String)>, ItemError> {
     const FORM: &str = "a string, a number, a boolean or a list of strings";
-    let pairs: Vec<(&str, &str, &Value)> = match &mapping.attributes {
+    let sources: Vec<(&str, &str, Vec<&Value>)> = match &mapping.attributes {
         Some(fields) => {
-            let found = |(name, field): (&'a String, &'a Field)| {
-                Some((name.as_str(), field.as_str(), field.of(item)?))
-            };
-            fields.iter().filter_map(found).collect()
+            fields.iter().map(|(name, field)| (name.as_str(), field.as_str(), field.values(item))).collect()
         }
         None => match item.get("attributes") {
             None | Some(Value::Null) => Vec::new(),
-            Some(Value::Object(own)) => own
-                .iter()
-                .filter(|(_, value)| !value.is_null())
-                .map(|(name, value)| (name.as_str(), name.as_str(), value))
-                .collect(),
+            Some(Value::Object(own)) => {
+                own.iter().map(|(name, value)| (name.as_str(), name.as_str(), vec![value])).collect()
+            }
             Some(other) => return Err(wrong("attributes", other, "an object")),
         },
     };
-    let read = |(name, field, value)| match joined(value) {
-        Some(text) => Ok((name, text)),
-        None => Err(wrong(field, value, FORM)),
-    };
-    pairs.into_iter().map(read).collect()
+    let mut attributes = Vec::new();
+    for (name, field, values) in sources {
+        let present = values.into_iter().filter(|value| !value.is_null());
+        let read = |value| joined(value).ok_or_else(|| wrong(field, value, FORM));
+        let texts: Vec<_> = present.map(read).collect::<Result<_, _>>()?;
+        if !texts.is_empty() {
+            attributes.push((name, texts.join(",")));
+        }
+    }
+    Ok(attributes)
 }
 
 /// Returns a string, or a list of strings joined with commas.

@@ -11,7 +11,9 @@ mod field;
 mod item;
 mod lines;
 mod mapping;
+mod path;
 mod readiness;
+mod template;
 #[cfg(test)]
 mod tests;
 
@@ -25,19 +27,40 @@ use cluster_sdk::{
 pub(crate) use self::mapping::Mapping;
 use self::{field::type_name, item::ItemError};
 pub use self::{
-    field::{Field, FieldError, Pointer, PointerError, Port},
+    field::{Field, Port},
+    path::{PathError, Selection},
     readiness::ReadyValues,
+    template::FieldTemplate,
 };
 
 /// Maximum number of item errors that are reported in full.
 const ITEM_ERRORS_MAX: usize = 3;
 
+/// JSON pointers at which well-known APIs announce another page.
+const NEXT_PAGE_KEYS: [&str; 13] = [
+    "/nextPageToken",             // Google
+    "/next_page_token",           // gRPC gateways
+    "/nextLink",                  // Azure
+    "/@odata.nextLink",           // OData
+    "/NextToken",                 // EC2
+    "/nextToken",                 // ECS
+    "/next",                      // NetBox
+    "/links/next",                // JSON:API
+    "/_links/next/href",          // HAL
+    "/links/pages/next",          // DigitalOcean
+    "/meta/links/next",           // Vultr
+    "/meta/pagination/next_page", // Hetzner
+    "/metadata/continue",         // Kubernetes
+];
+
 /// Parsed nodes of one document, or of several pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ParsedNodes {
     nodes: Vec<Node>,
-    /// Whether the source marked the list as partial.
+    /// Whether nodes may be missing from the list.
     pub(crate) is_partial: bool,
+    /// Key with which the last page announces another page.
+    pub(crate) next_page: Option<&'static str>,
     /// Nodes of invalid items that have a name: as they were last reported, or else not ready.
     invalid: Vec<Node>,
     /// Errors of the first invalid items.
@@ -64,8 +87,8 @@ pub(crate) enum ParseError {
     /// The content begins like JSON, but is invalid.
     #[error("invalid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// There is no list at the JSON pointer.
-    #[error("expected a list at the JSON pointer {0:?}, found {1}")]
+    /// The list of the items is missing.
+    #[error("expected a list for {0:?}, found {1}")]
     NoList(String, &'static str),
     /// The key `partial` has a wrong type.
     #[error("partial: expected a boolean, found {0}")]
@@ -77,7 +100,7 @@ impl ParseError {
     pub(crate) fn reason(&self) -> Reason {
         let reason = Reason::from(self.to_string());
         match self {
-            Self::NoList(..) => reason.with_help("set pointer to the JSON pointer of the list"),
+            Self::NoList(..) => reason.with_help("set select to the JSONPath of the items"),
             Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) | Self::Partial(_) => reason,
         }
     }
@@ -96,6 +119,7 @@ impl ParsedNodes {
         self.nodes.extend(page.nodes);
         self.invalid.extend(page.invalid);
         self.is_partial |= page.is_partial;
+        self.next_page = page.next_page;
         self.item_error_count += page.item_error_count;
         let room = ITEM_ERRORS_MAX.saturating_sub(self.item_errors.len());
         self.item_errors.extend(page.item_errors.into_iter().take(room));
@@ -144,14 +168,20 @@ impl ParsedNodes {
         let attributes = mapping.attributes.iter().flat_map(BTreeMap::values);
         for field in mapping.addresses.iter().flatten().chain(attributes) {
             if self.fields.get(field.as_str()) != Some(&true) {
-                self.fields.insert(field.as_str().to_owned(), field::find(item, field.as_str()).is_some());
+                self.fields.insert(field.as_str().to_owned(), !field.values(item).is_empty());
             }
         }
     }
 
     /// Returns what the operator should know about a valid list.
     pub(crate) fn note(&self) -> Option<Reason> {
-        let partial = self.is_partial.then(|| "the list is marked as partial, so no node is removed".into());
+        let partial = match self.next_page {
+            Some(key) => Some(
+                Reason::new(format!("the list has further pages ({key}), so no node is removed"))
+                    .with_help("return all nodes in one list"),
+            ),
+            None => self.is_partial.then(|| "the list is marked as partial, so no node is removed".into()),
+        };
         let unused = self.fields.iter().filter(|(_, is_found)| !**is_found).map(|(field, _)| {
             Reason::new(format!("no item has the field `{field}`"))
                 .with_help("correct or remove the field in the option addresses or attributes")
@@ -190,14 +220,21 @@ impl ParsedNodes {
     }
 }
 
-/// Parses JSON or one name per line. The first character decides, unless the option `pointer` requires JSON.
+/// Parses the only page of a list. If the page announces another page, the list is partial.
 pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
+    let mut found = parse_page(bytes, mapping)?;
+    found.is_partial |= found.next_page.is_some();
+    Ok(found)
+}
+
+/// Parses JSON or one name per line. The first character decides, unless the option `select` requires JSON.
+pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let text = str::from_utf8(bytes).map_err(|err| {
         let before = bytes.get(..err.valid_up_to()).unwrap_or_default();
         ParseError::NotUtf8(before.iter().filter(|byte| **byte == b'\n').count().saturating_add(1))
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if mapping.pointer.is_some() || text.trim_start().starts_with(['[', '{']) {
+    if mapping.select.is_some() || text.trim_start().starts_with(['[', '{']) {
         parse_json(&serde_json::from_str(text)?, mapping)
     } else {
         lines::parse(text, mapping)
@@ -205,19 +242,15 @@ pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, Pars
 }
 
 fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
-    let list = match &mapping.pointer {
-        Some(pointer) => list_at(document, pointer.as_str())?,
-        None if document.is_array() => list_at(document, "")?,
-        None => list_at(document, "/nodes")?,
-    };
+    let list = items(document, mapping)?;
     let is_partial = match document.get("partial") {
         Some(Value::Bool(is_partial)) => *is_partial,
         None | Some(Value::Null) => false,
         // The key may have another meaning in the format of a third party.
-        Some(_) if mapping.pointer.is_some() => false,
+        Some(_) if mapping.select.is_some() => false,
         other => return Err(ParseError::Partial(type_name(other))),
     };
-    let mut found = ParsedNodes { is_partial, ..ParsedNodes::default() };
+    let mut found = ParsedNodes { is_partial, next_page: next_page(document), ..ParsedNodes::default() };
     found.nodes.reserve(list.len());
     for (index, item) in list.iter().enumerate() {
         found.note_fields(item, mapping);
@@ -232,7 +265,24 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
     Ok(found)
 }
 
-fn list_at<'a>(document: &'a Value, pointer: &str) -> Result<&'a Vec<Value>, ParseError> {
-    let found = document.pointer(pointer);
-    found.and_then(Value::as_array).ok_or_else(|| ParseError::NoList(pointer.to_owned(), type_name(found)))
+/// Returns the items of a document. A missing list is an error, because an empty list would remove all nodes.
+fn items<'a>(document: &'a Value, mapping: &Mapping) -> Result<Vec<&'a Value>, ParseError> {
+    let Some(Selection(path)) = &mapping.select else {
+        return match if document.is_array() { Some(document) } else { document.get("nodes") } {
+            Some(Value::Array(list)) => Ok(list.iter().collect()),
+            other => Err(ParseError::NoList("$.nodes[*]".to_owned(), type_name(other))),
+        };
+    };
+    match path.list(document) {
+        Some(Value::Array(_) | Value::Object(_)) => Ok(path.values(document)),
+        other => Err(ParseError::NoList(path.as_str().to_owned(), type_name(other))),
+    }
+}
+
+/// Returns the well-known key with which a document announces another page.
+fn next_page(document: &Value) -> Option<&'static str> {
+    NEXT_PAGE_KEYS.into_iter().find(|key| match document.pointer(key) {
+        None | Some(Value::Null | Value::Bool(false)) => false,
+        Some(value) => value != "" && value != 0,
+    })
 }

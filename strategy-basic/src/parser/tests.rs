@@ -99,13 +99,13 @@ fn maps_fields_of_third_party_json() {
             "name_template": "app@{Address}",
             "addresses": ["ServiceAddress", "TaggedAddresses.lan"],
             "port": "ServicePort",
-            "attributes": { "zone": "ServiceMeta.zone", "tags": "/ServiceTags", "node": "Node" },
+            "attributes": { "zone": "ServiceMeta.zone", "tags": "ServiceTags", "node": "Node" },
         }),
         &["app@10.0.0.7 10.0.0.7:4369 node=n1 tags=a,b zone=z1", "app@fd00::8 [fd00::9]:4370 node=n2 tags="],
     );
     check(
         r#"{ "a": { "b": [{ "c": { "d": "x@h" } }] } }"#,
-        json!({ "pointer": "/a/b", "name_template": "{/c/d}" }),
+        json!({ "select": "$.a.b[*]", "name_template": "{c.d}" }),
         &["x@h"],
     );
     check(r#"["10.0.0.7"]"#, json!({ "name_template": "app@{value}" }), &["app@10.0.0.7"]);
@@ -133,9 +133,9 @@ fn reads_the_health_and_the_first_address_that_is_not_empty() {
     };
     let items =
         [item(1, "", &["passing", "warning"]), item(2, "own", &["passing", "critical"]), item(3, "", &[])];
-    for field in ["Checks.*.Status", "/Checks/*/Status"] {
+    for field in ["Checks[*].Status", "$.Checks.*.Status"] {
         let options = json!({
-            "name_template": "{Service.Port}@{Service.Address|Node.Address}",
+            "name_template": "{Service.Port}@{$['Service','Node'].Address}",
             "ready": { field: ["passing", "warning"] },
         });
         check(&json!(items).to_string(), options, &["1@h", "2@own (not ready)", "3@h"]);
@@ -157,6 +157,61 @@ fn a_node_is_ready_if_all_fields_have_their_values() {
 }
 
 #[test]
+fn a_misspelled_field_does_not_make_a_node_ready() {
+    for field in ["cheks[*].up", "checks[*].upp", "name[*]"] {
+        let items = r#"[{ "name": "a@h", "checks": [{ "up": false }] }]"#;
+        let (nodes, errors) = shown(items, json!({ "ready": { field: true } })).unwrap();
+        assert!(nodes.is_empty() && errors.unwrap().contains("which the option ready requires"));
+    }
+}
+
+#[test]
+fn addresses_and_attributes_use_all_values_of_a_field() {
+    let field = "nics[*]['private-ip']";
+    check(
+        r#"[{ "name": "a@h", "nics": [{ "private-ip": "i" }, { "private-ip": null }, { "private-ip": "j" }] }]"#,
+        json!({ "addresses": [field], "attributes": { "ips": field } }),
+        &["a@h i j ips=i,j"],
+    );
+}
+
+#[test]
+fn a_filter_may_match_nothing_but_its_list_is_required() {
+    let options = || json!({ "select": "$.servers[?@.role == 'web'].id" });
+    check(r#"{ "servers": [{ "id": "a@h", "role": "web" }, { "id": "b@h" }] }"#, options(), &["a@h"]);
+    check(r#"{ "servers": [{ "id": "b@h" }] }"#, options(), &[]);
+    check_error(r#"{ "error": "overloaded" }"#, options(), "expected a list for");
+    check_error(r#"{ "servers": null }"#, options(), "expected a list for");
+}
+
+#[test]
+fn rejects_an_invalid_jsonpath_in_each_option() {
+    for (options, error) in [
+        (json!({ "select": "$.a[?@.b = 1]" }), "select: \"$.a[?@.b = 1]\" is not a valid JSONPath"),
+        (json!({ "select": "a".repeat(4097) }), "select: the JSONPath has more than 4096 bytes"),
+        (json!({ "name_template": "a@{/ips/0}" }), "name_template: \"/ips/0\" is not a valid JSONPath"),
+        (json!({ "port": ".port" }), "port: \".port\" is not a valid JSONPath"),
+        (json!({ "ready": { "is-up": true } }), "ready.is-up: \"is-up\" is not a valid JSONPath"),
+    ] {
+        check_config("file", with(json!({ "path": "/nodes" }), options), &[error]);
+    }
+}
+
+#[test]
+fn a_list_that_announces_another_page_is_partial() {
+    for (keys, is_partial) in [
+        (json!({ "NextToken": "a" }), true),
+        (json!({ "nextLink": "https://h/2" }), true),
+        (json!({ "meta": { "pagination": { "next_page": 2 } } }), true),
+        (json!({ "nextPageToken": "", "nextLink": null, "next": false }), false),
+    ] {
+        let document = with(json!({ "nodes": ["a@h"] }), keys).to_string();
+        let found = parse(document.as_bytes(), &Mapping::default()).unwrap();
+        assert_eq!((found.is_partial, found.note().is_some()), (is_partial, is_partial), "{document}");
+    }
+}
+
+#[test]
 fn no_option_is_ignored() {
     let options = json!({ "name_template": "app@{value}", "addresses": ["value"] });
     check("10.0.0.7", options, &["app@10.0.0.7 10.0.0.7"]);
@@ -166,7 +221,7 @@ fn no_option_is_ignored() {
         json!({ "ready": { "up": true } }),
         "line 1: no value for `up`, which the option ready",
     );
-    check_error("", json!({ "pointer": "/items" }), "invalid JSON: EOF");
+    check_error("", json!({ "select": "$.items[*]" }), "invalid JSON: EOF");
     check_error(
         r#"{ "nodes": [], "partial": "true" }"#,
         json!({}),
@@ -242,17 +297,9 @@ fn skips_invalid_items_and_reports_them() {
 fn reports_where_json_is_invalid() {
     check_error("[\n\"a@h\",\n", json!({}), "invalid JSON: EOF while parsing a value at line 3");
     check_error(r#"["a@h"] ["b@h"]"#, json!({}), "invalid JSON: trailing characters at line 1");
-    check_error("{}", json!({}), "expected a list at the JSON pointer \"/nodes\", found nothing");
-    check_error(
-        r#"{ "nodes": {} }"#,
-        json!({}),
-        "expected a list at the JSON pointer \"/nodes\", found an object",
-    );
-    check_error(
-        "[]",
-        json!({ "pointer": "/a" }),
-        "expected a list at the JSON pointer \"/a\", found nothing",
-    );
+    check_error("{}", json!({}), "expected a list for \"$.nodes[*]\", found nothing");
+    check_error(r#"{ "nodes": {} }"#, json!({}), "expected a list for \"$.nodes[*]\", found an object");
+    check_error("[]", json!({ "select": "$.a[*]" }), "expected a list for \"$.a[*]\", found nothing");
     check_error(&"[".repeat(100_000), json!({}), "invalid JSON: recursion limit exceeded");
 }
 
@@ -308,8 +355,8 @@ fn any_json() -> impl Strategy<Value = Value> {
 }
 
 fn any_mapping() -> impl Strategy<Value = Mapping> {
-    let field = prop_oneof![Just("a"), Just("a.name"), Just("/a/0"), Just("/"), Just("address")];
-    let template = prop_oneof![Just("app@{a.name}"), Just("{value}"), Just("{/a/0}")];
+    let field = prop_oneof![Just("a"), Just("a.name"), Just("a[0]"), Just("$..a"), Just("address")];
+    let template = prop_oneof![Just("app@{a.name}"), Just("{value}"), Just("{a[0]}")];
     let option = (prop::option::of(template), prop::option::of(field), any::<bool>());
     option.prop_map(|(template, field, is_port)| Mapping {
         name: template.map(|template| template.parse().unwrap()),
@@ -319,7 +366,7 @@ fn any_mapping() -> impl Strategy<Value = Mapping> {
         ready: field
             .filter(|_| !is_port)
             .and_then(|field| serde_json::from_value(json!({ format!("{field}.*.a"): 1 })).ok()),
-        pointer: None,
+        select: None,
     })
 }
 

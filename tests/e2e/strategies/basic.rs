@@ -119,7 +119,7 @@ fn http_reads_nodes_from_a_server() {
         Reply::ok(json!({ "items": [{ "Addr": format!("10.0.0.{page}") }], "next": next }).to_string())
     });
     let config = format!(
-        "url = \"{}\"\ninterval = \"100ms\"\nretries = 0\nnext = \"/next\"\npointer = \"/items\"\n\
+        "url = \"{}\"\ninterval = \"100ms\"\nretries = 0\nnext = \"/next\"\nselect = \"$.items[*]\"\n\
          name_template = \"app@{{Addr}}\"\naddresses = [\"Addr\"]\nport = 9000",
         server.url("/v1/nodes")
     );

@@ -36,7 +36,7 @@ fn reports_a_missing_or_empty_node_list() {
 fn reports_an_http_server_that_does_not_run() {
     let plugins = Plugins::with(&[BASIC]);
     let port = free_port();
-    let options = format!("url = \"http://127.0.0.1:{port}/nodes\", pointer = \"/nodes\"");
+    let options = format!("url = \"http://127.0.0.1:{port}/nodes\", select = \"$.nodes[*]\"");
     let setup = Setup::new(&config("http", &options), plugins.path());
     setup.diagnose_with(&["--without-daemon"]).hide(&port, "PORT").check(&expect![[r#"
         fail discovery [t] GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts)
