@@ -102,9 +102,9 @@ fn topologies_are_a_table_with_details_below() {
     bare.status.unmanaged.clear();
     let topologies = [topology(), bare];
     expect![[r#"
-        NAME    STRATEGY  CONNECTOR  HEALTH    SINCE  MEMBERS  LAST REPORT  RESTARTS  ISOLATION   PLUGIN           REASON
-        gossip  gossip    none       degraded  55s    2        54s          1         in-process  strategy-gossip  no route to host
-        static  gossip    none       degraded  55s    2        -            1         in-process  -                no route to host
+        NAME    STRATEGY  CONNECTOR  HEALTH    SINCE  MEMBERS  LAST REPORT  RESTARTS  ISOLATION   PLUGIN                 REASON
+        gossip  gossip    none       degraded  55s    2        54s          1         in-process  strategy-gossip 1.2.0  no route to host
+        static  gossip    none       degraded  55s    2        -            1         in-process  1.2.0                  no route to host
 
         gossip
           b@h: its strategy does not report it any more; it is removed in 8s unless it is reported again
@@ -132,8 +132,8 @@ fn prints_suggested_fixes_below_the_topologies() {
         [named("denied", Health::Denied, denied), named("noted", Health::Running, "it polls".into())];
     expect![[r#"
         NAME    STRATEGY  CONNECTOR  HEALTH   SINCE  MEMBERS  LAST REPORT  RESTARTS  ISOLATION   PLUGIN  REASON
-        denied  gossip    none       denied   55s    2        -            1         in-process  -       may not list�[2J pods
-        noted   gossip    none       running  55s    2        -            1         in-process  -       it polls
+        denied  gossip    none       denied   55s    2        -            1         in-process  1.2.0   may not list�[2J pods
+        noted   gossip    none       running  55s    2        -            1         in-process  1.2.0   it polls
 
         Suggested fix for denied:
         apply:

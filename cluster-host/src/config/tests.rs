@@ -69,7 +69,7 @@ fn reads_all_options_and_their_defaults() {
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None })
         a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
         c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
-        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s }) }), failure_detector: true, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
+        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -135,7 +135,7 @@ fn reports_all_errors_together() {
             host.toml:13: topologies.one.prune.holt: unknown key; did you mean `hold`? possible: `after`, `hold`, `leaving`
             host.toml:15: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
             host.toml:16: topologies.two.connect.tcp.isolation.process.hang_after: must be at least 100ms
-            host.toml:16: topologies.two.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`
+            host.toml:16: topologies.two.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
             host.toml:17: topologies.two.opts.retry.first: must be greater than 0
             host.toml:17: topologies.two.opts.retry.last: unknown key; possible: `cap`, `first`
             host.toml:18: topologies.two.opts.deadline: expected a duration such as "30s" or a number of milliseconds, found -5
@@ -330,6 +330,7 @@ fn a_relative_path_starts_at_the_directory_of_the_file() {
             trusted_keys: [
                 RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3,
             ],
+            sha256: [],
         }
     "#]]
     .assert_debug_eq(&loaded.unwrap().config.plugins);
@@ -340,7 +341,7 @@ fn reports_errors_in_the_plugins_section() {
     check(
         &format!("[plugins]\nlok = 'plugins.lock'\nlock = 5\ntrusted_keys = ['{KEY}', 'RWQ']\n"),
         &expect![[r#"
-            host.toml:2: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `trusted_keys`
+            host.toml:2: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `sha256`, `trusted_keys`
             host.toml:3: plugins.lock: expected path string, found 5
             host.toml:4: plugins.trusted_keys[1]: "RWQ" is not a public key of minisign: use the second line of minisign.pub
         "#]],

@@ -16,7 +16,7 @@ pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result
     let write = || {
         let mut options = fs::OpenOptions::new();
         // In a shared directory, an existing entry could be a link to another file.
-        let _missing = fs::remove_file(&temporary);
+        remove_if_present(temporary.as_ref())?;
         let mut file = options.write(true).create_new(true).mode(mode).open(&temporary)?;
         // The umask of root must not hide the file from the daemon. Some file systems have no modes.
         let _unsupported = file.set_permissions(fs::Permissions::from_mode(mode));
@@ -32,4 +32,9 @@ pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result
         let _nothing_to_remove = fs::remove_file(&temporary);
     }
     written
+}
+
+pub(crate) fn remove_if_present(file: &Path) -> io::Result<()> {
+    fs::remove_file(file)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

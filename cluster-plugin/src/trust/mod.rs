@@ -84,12 +84,11 @@ impl TrustPolicy {
             return inspect(path);
         }
         let (copy, mut plugin) = open_sealed_copy(path)?;
-        plugin.trust = match plugin.content {
-            Some(hash) if self.config.sha256.contains(&hash) => TrustLevel::Pinned,
-            Some(hash) if shipped.contains(hash) => TrustLevel::Shipped,
-            _ => self
-                .trust_level(&copy, &plugin)
-                .map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })?,
+        plugin.trust = match (self.trust_level(&copy, &plugin), plugin.content) {
+            (_, Some(hash)) if self.config.sha256.contains(&hash) => TrustLevel::Pinned,
+            (Ok(trust), _) => trust,
+            (Err(_), Some(hash)) if shipped.contains(hash) => TrustLevel::Shipped,
+            (Err(reason), _) => return Err(RejectedPlugin { path: path.to_owned(), reason }),
         };
         if let TrustLevel::Signed { .. } = plugin.trust {
             // Otherwise, another user could put back an old version with its signature.

@@ -45,7 +45,7 @@ fn completions_work_in_bash() {
         run(Command::new("bash").args(["--norc", "-c", &program]), "bash").trim().to_owned()
     };
     assert_eq!(complete("cluster-host mem"), "members");
-    assert_eq!(complete("cluster-host plugins ins"), "inspect");
+    assert_eq!(complete("cluster-host plugins insp"), "inspect");
     assert_eq!(complete("cluster-host run --log-f"), "--log-format");
     assert_eq!(complete("cluster-host run --log-format j"), "json");
     assert_eq!(complete("cluster-host completions f"), "fish");

@@ -150,6 +150,7 @@ fn suggested_commands_fix_refused_files() {
     );
     fixture.check_good();
 
+    fixture.configure("", "");
     fs::set_permissions(&file, Permissions::from_mode(0o664)).unwrap();
     fixture.run_suggested_fix(&fixture.check_refused(": group-writable (mode 0664); "));
     fixture.check_good();
@@ -159,6 +160,7 @@ fn suggested_commands_fix_refused_files() {
     fixture.run_suggested_fix(&fixture.check_refused(": a symbolic link to DIR/real.so; "));
     fixture.check_good();
 
+    fixture.configure("lock = \"plugins.lock\"", "");
     let mut bytes = fs::read(&file).unwrap();
     bytes.push(0);
     fs::write(&file, bytes).unwrap();
@@ -260,7 +262,7 @@ fn plugins_inspect_describes_a_plugin_file() {
     let (code, out, errors) = inspect(false);
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     let fields: Vec<&str> = out.lines().map(|line| line.split(' ').next().unwrap()).collect();
-    assert_eq!(fields, ["plugin", "exports", "target", "glibc", "built", "sha256"], "{out}");
+    assert_eq!(fields, ["plugin", "exports", "target", "glibc", "needs", "built", "sha256"], "{out}");
     let lock = fixture.path("plugins.lock");
     fs::write(&lock, "format = 1\n").unwrap();
     fs::set_permissions(&lock, Permissions::from_mode(0o644)).unwrap();
@@ -271,9 +273,8 @@ fn plugins_inspect_describes_a_plugin_file() {
     fixture.configure("", "");
     assert!(inspect(true).1.ends_with("\ntrust     unverified\n"));
     fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
-    let (code, out, errors) = inspect(false);
-    assert_eq!((code, out.as_str()), (Some(1), ""));
-    assert!(errors.contains("world-writable"), "{errors}");
+    let (code, out, _) = inspect(true);
+    assert!(code == Some(1) && out.contains("world-writable"), "{out}");
 }
 
 /// After an upgrade of the plugin file, but not of the lock file, the running daemon keeps the old version

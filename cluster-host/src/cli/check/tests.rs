@@ -175,7 +175,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
         ),
         (
             "[plugins]\nlok = 'x'",
-            "3: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `trusted_keys`",
+            "3: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `sha256`, `trusted_keys`",
         ),
         (
             "[plugins]\nlock = 'x'",

@@ -27,7 +27,7 @@ use crate::{
         print_error,
     },
     config::{self, Config},
-    io::atomic_file::atomic_write,
+    io::atomic_file::{atomic_write, remove_if_present},
 };
 
 /// Name of a new plugin until it is checked. The daemon ignores it, because of its extension.
@@ -317,11 +317,6 @@ fn replace(staged: &Path, path: &Path, keeps_previous: bool) -> io::Result<()> {
         remove_if_present(&signature_path(path))?;
     }
     fs::rename(staged, path)
-}
-
-fn remove_if_present(file: &Path) -> io::Result<()> {
-    fs::remove_file(file)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
