@@ -190,7 +190,9 @@ impl Membership {
         let decision = evidence.as_ref().map(decide);
         let known = evidence.as_ref().zip(decision.as_ref());
         let is_unmonitored = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
-        let is_unconfirmed = known.is_some_and(|(_, decision)| decision.is_unconfirmed);
+        let is_only_saved = self.records.get(node).is_some_and(Record::is_only_saved);
+        let is_unconfirmed =
+            known.is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up));
         let is_unwatched = known.is_some_and(|(it, decision)| {
             matches!(it.probe, Probe::Unanswered | Probe::Lapsed) && decision.state == MemberState::Up
         });

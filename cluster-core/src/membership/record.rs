@@ -225,6 +225,11 @@ impl Record {
         }
     }
 
+    /// Whether only the saved state supports this start, although heartbeats arrive.
+    pub(super) fn is_only_saved(&self) -> bool {
+        self.ignores_heartbeats && !self.answers()
+    }
+
     /// Whether the current start has answered the failure detector at some time.
     pub(super) fn has_answered(&self) -> bool {
         !matches!(self.last, LastResult::None | LastResult::Unanswered)

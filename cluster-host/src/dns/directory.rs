@@ -64,7 +64,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Returns a number that changes with the endpoints of any service, and with their attributes.
-    pub(super) fn serial(self) -> u32 {
+    pub(super) fn fingerprint(self) -> u32 {
         let mut hash = crc32fast::Hasher::new();
         for service in service_names(self.snapshot) {
             let selected = select(self.snapshot, Instances::Service(&service.as_str().into()), self.now);

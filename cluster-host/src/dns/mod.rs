@@ -12,6 +12,7 @@ mod directory;
 pub(crate) mod fuzz;
 mod hosts;
 mod responder;
+mod serial;
 mod server;
 mod subject;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::Once,
+    sync::{Mutex, Once, PoisonError},
 };
 
 use hickory_proto::{
@@ -19,6 +19,7 @@ use tracing::warn;
 
 use super::{
     directory::{Directory, Found, Instance},
+    serial::Serial,
     subject::{Subject, address_label},
 };
 use crate::{config::DnsConfig, status::counters::QueryResult};
@@ -41,6 +42,7 @@ pub(super) enum Transport {
 pub(super) struct Responder {
     domain: Name,
     remote_bytes_max: u16,
+    serial: Mutex<Serial>,
     truncation_warning: Once,
     missing_port_warning: Once,
 }
@@ -52,6 +54,7 @@ impl Responder {
         Ok(Self {
             domain,
             remote_bytes_max,
+            serial: Mutex::default(),
             truncation_warning: Once::new(),
             missing_port_warning: Once::new(),
         })
@@ -132,7 +135,12 @@ impl Responder {
             Some(Subject::Apex | Subject::Parent | Subject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
-                response.answers.push(self.soa(&query.name, directory.serial()));
+                let serial = self
+                    .serial
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .update(directory.fingerprint(), directory.now);
+                response.answers.push(self.soa(&query.name, serial));
                 None
             }
             Some(Subject::Service(service)) => Some(directory.service(&service)),

@@ -24,6 +24,7 @@ const AGE: Duration = Duration::from_secs(60);
 struct Zone {
     snapshot: Snapshot,
     hosts: Hosts,
+    responder: std::cell::OnceCell<Responder>,
 }
 
 impl Zone {
@@ -62,7 +63,9 @@ impl Zone {
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
         let directory =
             Directory { snapshot: &self.snapshot, hosts: &self.hosts, now: std::time::UNIX_EPOCH + AGE };
-        Responder::new("Consul.", 1_232).unwrap().respond(query, transport, directory)
+        self.responder
+            .get_or_init(|| Responder::new("Consul.", 1_232).unwrap())
+            .respond(query, transport, directory)
     }
 
     fn send(&self, query: &Message, transport: Transport) -> Message {
@@ -246,13 +249,14 @@ fn large_responses_lose_additional_records_first_and_then_are_truncated() {
 fn the_serial_of_a_zone_changes_with_the_endpoints_and_their_tags() {
     for name in ["consul", "service.consul", "web.service.consul"] {
         let mut zone = with_members(1);
+        zone.ask(name, RecordType::SOA);
         let first = zone.ask(name, RecordType::SOA);
         zone.add_down("web", "failing@10.0.0.3", ReasonCode::CheckFailed);
         assert_eq!(zone.ask(name, RecordType::SOA), first);
         zone.add("web", "new@10.0.0.4", &[]);
         let second = zone.ask(name, RecordType::SOA);
         zone.add("web", "new@10.0.0.4", &[]).attributes = [("tags", "primary")].into_iter().collect();
-        assert!(first != second && second != zone.ask(name, RecordType::SOA));
+        assert!(first < second && second < zone.ask(name, RecordType::SOA));
     }
 }
 

@@ -58,8 +58,10 @@ pub(crate) fn select<'a>(
     let unknown = unknown(snapshot, instances, &members, now);
     if instances.tag().is_some() {
         let is_saved = |member: &&Member| snapshot.unconfirmed.contains(&member.name);
+        // The tag may have moved while the daemon did not run.
+        let awaits_answer = if up.is_empty() { &members } else { &up }.iter().any(is_saved);
         return match unknown {
-            _ if up.iter().any(is_saved) => Err(Unknown::Pending),
+            _ if awaits_answer => Err(Unknown::Pending),
             Some(unknown)
                 if members.is_empty() || (snapshot.isolated_at.is_none() && unknown != Unknown::Isolated) =>
             {
@@ -142,14 +144,18 @@ fn unknown(
 fn was_serving(member: &Member, is_isolated: bool) -> bool {
     use ReasonCode::{ConnectFailed, ConnectionLost, Frozen, Silent, Stopped, Unanswered, Unreachable};
     let is_lost = match member.reason_code() {
-        Some(Unreachable | Frozen | Unanswered | Silent) => true,
+        Some(Unreachable | Frozen) => true,
+        _ if member.state != MemberState::Down => false,
+        Some(ConnectFailed | ConnectionLost) => true,
+        Some(Silent) if !member.evidence.answered => true,
         // A firewall can cause these too.
-        Some(Stopped | ConnectFailed | ConnectionLost) => is_isolated,
+        Some(Stopped | Unanswered | Silent) => is_isolated,
         _ => false,
     };
+    // Gossip reports a node as not ready if only a third node lists it.
     is_lost
-        && member.state == MemberState::Down
-        && (member.evidence.readiness, &member.evidence.failure) == (Readiness::Ready, &None)
+        && member.evidence.readiness < Readiness::Leaving
+        && member.evidence.failure.is_none()
         && member.topologies.iter().any(|topology| topology.readiness == Readiness::Ready)
 }
 

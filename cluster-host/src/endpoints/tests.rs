@@ -5,7 +5,8 @@ use std::time::Duration;
 use cluster_client::{MemberFilter, ServiceQuery};
 use cluster_core::{
     Liveness::{self, Frozen, Stopped, Unreachable},
-    Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
+    MemberState, Membership, Node, NodeName, Now, Observation, ReasonCode, Report, Snapshot, TopologyName,
+    View,
     membership::{MembershipOptions, TopologySpec},
 };
 
@@ -116,6 +117,13 @@ fn the_last_lost_instances_stay_for_30_s() {
         daemon.lose("d1", conclusion).check("d", "2").wait(15).lose("d2", conclusion).check("d", "2 stale");
     }
     Daemon::formed(None).lose("d1 d2", Stopped).check("d", "");
+    // These have left while the daemon did not run.
+    Daemon::formed(None).restart().answer("w3").lose("d1 d2", Liveness::Unanswered).check("d", "");
+    // This is how the list of a seed describes a lost node.
+    Daemon::formed(None)
+        .describe(node("d1").with_not_ready())
+        .lose("d1 d2", Unreachable)
+        .check("d", "1 2 stale");
 }
 
 #[test]
@@ -211,6 +219,7 @@ fn a_watcher_that_reaches_no_instance_after_its_start_has_its_saved_endpoints_or
     let mut daemon = Daemon::start(None, Snapshot::default(), clock::now());
     daemon.list().lose(ALL, Liveness::Unanswered).wait(20).check("w", "unknown");
     daemon.answer("d1 d2").wait(20).check("w", "unknown").check("d", "1 2");
+    daemon.lose("w3 w4", Unreachable).check("w", "unknown");
     let mut filter = MemberFilter::default();
     filter.add("attribute", "service=w").unwrap();
     assert!(Unknown::of_filter(&daemon.membership.snapshot(), &filter, daemon.now.wall).is_some());
@@ -240,4 +249,17 @@ fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
         daemon.check(service, expected);
     }
     daemon.restart().check("d", "10.1.0.1 2 stale");
+}
+
+#[test]
+fn the_saved_endpoints_stay_while_their_connections_are_made_again() {
+    let Daemon { membership, now } = Daemon::formed(None);
+    let mut snapshot = membership.snapshot();
+    for node in ALL.split(' ') {
+        let member = std::sync::Arc::make_mut(&mut snapshot.members[&name(node)]);
+        (member.state, member.since) = (MemberState::Down, now.wall);
+        member.reason = Some(ReasonCode::ConnectionLost.because("the daemon has restarted"));
+    }
+    let selected = select(&snapshot, Instances::Service(&"w".into()), now.wall).unwrap();
+    assert_eq!((selected.endpoints.len(), selected.is_stale), (2, true));
 }

@@ -63,10 +63,19 @@ impl Unknown {
         }
         let is_alone = reached().next().is_none();
         let may_return = |member: &Member| snapshot.isolated_at.is_none_or(|at| is_lost_with(member, at));
+        // Connections end with a restart of the daemon, and return later than the answers after an isolation.
+        let is_reconnecting = |member: &Member| match member.reason_code() {
+            Some(ReasonCode::ConnectionLost) if is_recent(member, RETURN_MAX) => true,
+            Some(ReasonCode::ConnectionLost | ReasonCode::ConnectFailed) => {
+                Some(member.since) <= snapshot.isolated_at && may_return(member)
+            }
+            _ => false,
+        };
         members.find_map(|member| match (member.state, member.reason_code()) {
             _ if member.is_self => None,
             (MemberState::Discovered, _) if member.reason.is_none() => Some(Self::Pending),
             (MemberState::Discovered, Some(ReasonCode::NotReady)) if is_returning => Some(Self::Pending),
+            _ if (is_returning || is_alone) && is_reconnecting(member) => Some(Self::Pending),
             _ if is_lost(member) && is_returning && may_return(member) => Some(Self::Pending),
             _ if is_lost(member) && is_alone => Some(Self::Isolated),
             (_, Some(ReasonCode::Silent)) if is_recent(member, SILENCE_SPREAD_MAX) => Some(Self::Isolated),
@@ -119,8 +128,16 @@ pub(crate) fn is_lost_with(member: &Member, loss: SystemTime) -> bool {
 pub(crate) fn is_undescribed(member: &Member) -> bool {
     !member.is_self
         && member.state == MemberState::Discovered
-        && !member.evidence.answered
-        && matches!(member.reason_code(), None | Some(ReasonCode::Unanswered | ReasonCode::ConnectFailed))
+        && member.incarnation.is_none()
+        && matches!(
+            member.reason_code(),
+            None | Some(
+                ReasonCode::Unanswered
+                    | ReasonCode::Unreachable
+                    | ReasonCode::Frozen
+                    | ReasonCode::ConnectFailed
+            )
+        )
 }
 
 /// Whether the state of another member shows that the daemon has a network.

@@ -1063,6 +1063,7 @@ fn the_daemon_restarts_and_first_receives_the_list_of_a_seed() {
     cluster.report(Report::Reset(View::partial([])));
     cluster.beat("a/1? b/1?");
     cluster.check("a b");
+    assert_eq!(cluster.membership.snapshot().unconfirmed.len(), 2);
     cluster.answer_probes("a/1");
     cluster.conclude("b/1", Unanswered);
     cluster.check("a b:down");

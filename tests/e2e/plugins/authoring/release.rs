@@ -68,7 +68,7 @@ fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
             assert_eq!(
                 metric(
                     host,
-                    &format!(r#"cluster_plugin_info{{strategy="desks",topology="t",version="{version}"}}"#)
+                    &format!(r#"cluster_plugin_info{{topology="t",strategy="desks",version="{version}"}}"#)
                 ),
                 1
             );

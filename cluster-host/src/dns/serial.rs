@@ -1,0 +1,47 @@
+//! Serial of the SOA records. `PgBouncer` 1.18 ignores a serial that does not rise (RFC 1982), also after a restart of the
+//! daemon. So it is the second in which a change was noticed.
+
+use std::time::{Duration, SystemTime};
+
+use crate::status::age;
+
+/// The year 2020. `PgBouncer` needs a first serial below 2^31, which a Unix time exceeds in 2038.
+const EPOCH: Duration = Duration::from_hours(18_262 * 24);
+
+#[derive(Debug, Default)]
+pub(super) struct Serial {
+    value: u32,
+    /// Fingerprint of the endpoints. The first value has none, because the previous daemon may have used it too.
+    fingerprint: Option<u32>,
+}
+
+impl Serial {
+    /// Returns the serial for the endpoints with this fingerprint. A second change within a second waits for the next one.
+    pub(super) fn update(&mut self, fingerprint: u32, now: SystemTime) -> u32 {
+        let second = u32::try_from(age(SystemTime::UNIX_EPOCH + EPOCH, now).as_secs()).unwrap_or(u32::MAX);
+        if self.value == 0 {
+            self.value = second.max(1);
+        } else if self.fingerprint != Some(fingerprint) && self.value != second {
+            *self = Self { value: second.max(self.value.saturating_add(1)), fingerprint: Some(fingerprint) };
+        }
+        self.value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rises_after_each_change_and_never_runs_ahead_of_a_restarted_daemon() {
+        let mut serial = Serial::default();
+        for (second, fingerprint, expected) in
+            [(10, 9, 10), (11, 9, 11), (20, 9, 11), (20, 8, 20), (20, 7, 20), (21, 7, 21), (5, 9, 22)]
+        {
+            assert_eq!(
+                serial.update(fingerprint, SystemTime::UNIX_EPOCH + EPOCH + Duration::from_secs(second)),
+                expected
+            );
+        }
+    }
+}
