@@ -60,7 +60,7 @@ pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegis
 pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
 pub use signature::{NotAKey, SIGNATURE_BYTES_MAX, SignatureError, TrustedKey, sign_command, signature_path};
 pub use source::{BuiltinPlugin, Source};
-pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError, previous_path};
+pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError, pending_path};
 #[cfg(feature = "loader")]
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},

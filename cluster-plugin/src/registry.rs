@@ -100,9 +100,9 @@ impl PluginRegistry {
     /// Checks the files of several directories, as if they were in one.
     #[must_use]
     pub fn scan_all(directories: &[PathBuf]) -> Self {
-        let mut registry = Self::default();
+        let (mut registry, mut seen) = (Self::default(), BTreeSet::new());
         for directory in directories {
-            if !registry.directories.contains(directory) {
+            if seen.insert(directory.canonicalize().unwrap_or_else(|_| directory.clone())) {
                 registry.directories.push(directory.clone());
             }
         }

@@ -257,7 +257,7 @@ impl Http {
 fn check_last_page(page: &Response, nodes: &mut ParsedNodes) -> Result<(), HttpError> {
     let link = page.next_link().map(|_| "link");
     let nomad = page.header(NOMAD_NEXT).is_some_and(|token| !token.is_empty()).then_some(NOMAD_NEXT);
-    let Some(place) = nodes.next_page.or(link).or(nomad) else { return Ok(()) };
+    let Some(place) = nodes.next_page.as_deref().or(link).or(nomad) else { return Ok(()) };
     nodes.is_partial = true;
     let help = format!("set next to follow {place:?}, or request all nodes in one page");
     Err(page.unexpected(Reason::new("the list has further pages").with_help(help)))

@@ -5,6 +5,7 @@ mod inspect;
 mod install;
 mod lock;
 mod new;
+mod scope;
 mod store;
 mod test;
 
@@ -45,10 +46,7 @@ pub struct PluginsArgs {
 #[derive(Debug, Clone, clap::Args)]
 struct ListArgs {
     #[command(flatten)]
-    directory: DirectoryArgs,
-    /// Configuration file whose section [plugins] applies
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    scope: scope::ScopeArgs,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -124,8 +122,17 @@ pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
 }
 
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let mut registry = args.directory.scan()?;
-    if let Some(config) = &args.config {
+    let mut directory = args.scope.directory.clone();
+    if directory.is_default() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        if let Ok(files) = runtime.block_on(args.scope.locate())
+            && files.plugins.iter().all(|it| it.exists())
+        {
+            directory.plugins = files.plugins;
+        }
+    }
+    let mut registry = directory.scan()?;
+    if let Some(config) = &args.scope.config {
         registry.apply_config(&configured(config)?)?;
     }
     if args.json {
@@ -139,7 +146,7 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     for file @ PluginFile { path, result } in registry.files() {
         let replaced = registry.replaced_by(file).map(|names| format!("; replaces the built-in {names}"));
         let replaced = replaced.unwrap_or_default();
-        let trust_text = |trust: &TrustLevel| match args.config {
+        let trust_text = |trust: &TrustLevel| match args.scope.config {
             Some(_) => format!("; {trust}"),
             None => String::new(),
         };

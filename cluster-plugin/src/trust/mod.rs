@@ -87,7 +87,7 @@ impl TrustPolicy {
         plugin.trust = match (self.trust_level(&copy, &plugin), plugin.content) {
             (_, Some(hash)) if self.config.sha256.contains(&hash) => TrustLevel::Pinned,
             (Ok(trust), _) => trust,
-            (Err(_), Some(hash)) if shipped.contains(hash) => TrustLevel::Shipped,
+            (Err(_), Some(hash)) if shipped.contains(hash)? => TrustLevel::Shipped,
             (Err(reason), _) => return Err(RejectedPlugin { path: path.to_owned(), reason }),
         };
         if let TrustLevel::Signed { .. } = plugin.trust {
@@ -112,11 +112,10 @@ impl TrustPolicy {
             return Err(RejectReason::NotApproved { command: self.lock_command(&plugin.path) });
         }
         let read = |on_chunk: &mut dyn FnMut(&[u8])| read_chunks(copy, on_chunk);
-        // An installation can be interrupted after it has replaced the signature, and before it replaces the plugin.
-        let of_previous = |error| signature::signer(keys, &previous_path(&plugin.path), read).or(Err(error));
-        let signer = signature::signer(keys, &plugin.path, read)
-            .or_else(of_previous)
-            .map_err(RejectReason::Unsigned)?;
+        // An installation can be interrupted after it has replaced the plugin, and before it replaces the signature.
+        let pending = |error| signature::signer(keys, &pending_path(&plugin.path), read).or(Err(error));
+        let signer =
+            signature::signer(keys, &plugin.path, read).or_else(pending).map_err(RejectReason::Unsigned)?;
         Ok(TrustLevel::Signed { by: signer.to_string() })
     }
 
@@ -134,11 +133,11 @@ impl TrustPolicy {
     }
 }
 
-/// Returns the path at which `plugins install` keeps the previous version of a plugin file.
+/// Returns the path whose signature file counts for a plugin too. `plugins install` uses it between two renames.
 #[must_use]
-pub fn previous_path(plugin: &Path) -> PathBuf {
+pub fn pending_path(plugin: &Path) -> PathBuf {
     let mut path = plugin.as_os_str().to_owned();
-    path.push(".previous");
+    path.push(".pending");
     path.into()
 }
 

@@ -3,12 +3,15 @@
 
 use std::{
     collections::BTreeMap,
-    io,
+    fs::File,
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
 
-use crate::inspect::{ContentHash, InspectedPlugin, in_directory_of, inspect_and_hash};
+use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, in_directory_of, inspect_and_hash};
+
+const LIST_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippedList {
@@ -27,14 +30,20 @@ impl ShippedList {
         self.path.as_deref()
     }
 
-    /// Whether the list has a hash. A list that another user could have written has none.
-    pub(crate) fn contains(&self, hash: ContentHash) -> bool {
-        let read = |path: &Path| {
-            let path = path.canonicalize().ok()?;
-            io::read_to_string(in_directory_of(&path, |directory| directory.open_file(&path)).ok()?).ok()
+    /// Whether the list has a hash. If it has, but another user could have written the list, that is the error.
+    pub(crate) fn contains(&self, hash: ContentHash) -> Result<bool, RejectedPlugin> {
+        let Some(path) = self.path().and_then(|path| path.canonicalize().ok()).filter(|it| it.is_file())
+        else {
+            return Ok(false);
         };
-        let list = self.path().and_then(read).unwrap_or_default();
-        list.lines().any(|line| line.split(' ').next().and_then(|it| it.parse().ok()) == Some(hash))
+        let has_hash = |file: File| {
+            let list = io::read_to_string(file.take(LIST_BYTES_MAX)).unwrap_or_default();
+            list.lines().any(|line| line.split(' ').next().and_then(|it| it.parse().ok()) == Some(hash))
+        };
+        match in_directory_of(&path, |directory| directory.open_file(&path)) {
+            Err(unprotected) if File::open(&path).is_ok_and(has_hash) => Err(unprotected),
+            opened => Ok(opened.is_ok_and(has_hash)),
+        }
     }
 
     /// Returns a listed plugin with its hash, so that no other content is loaded in its place.
@@ -44,7 +53,7 @@ impl ShippedList {
                 Some(_) => plugin.clone(),
                 None => inspect_and_hash(&plugin.path).ok().filter(|it| it.handshake == plugin.handshake)?,
             };
-            self.contains(hashed.content?).then_some(hashed)
+            self.contains(hashed.content?).ok()?.then_some(hashed)
         };
         let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         verified.entry(plugin.path.clone()).or_insert_with(verify).clone()

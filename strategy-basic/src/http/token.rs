@@ -149,10 +149,9 @@ impl TokenSource {
         };
         let mut reason = error.reason();
         if let Some(status) = error.status() {
-            if !self.config.form.is_empty() {
-                // The body may repeat a secret of the form, in any encoding.
-                reason = reason.map_message(|_| format!("POST {url}: {status}"));
-            }
+            // The body may contain a token, or repeat a secret of the form.
+            let method = if self.config.form.is_empty() { "GET" } else { "POST" };
+            reason = reason.map_message(|_| format!("{method} {url}: {status}"));
             if !error.is_temporary() {
                 reason = reason.with_help("check token.url, token.headers and token.form");
             }

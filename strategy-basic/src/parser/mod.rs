@@ -37,7 +37,7 @@ pub use self::{
 const ITEM_ERRORS_MAX: usize = 3;
 
 /// JSON pointers at which well-known APIs announce another page.
-const NEXT_PAGE_KEYS: [&str; 13] = [
+const NEXT_PAGE_KEYS: [&str; 17] = [
     "/nextPageToken",             // Google
     "/next_page_token",           // gRPC gateways
     "/nextLink",                  // Azure
@@ -51,7 +51,13 @@ const NEXT_PAGE_KEYS: [&str; 13] = [
     "/meta/links/next",           // Vultr
     "/meta/pagination/next_page", // Hetzner
     "/metadata/continue",         // Kubernetes
+    "/$skipToken",                // Azure Resource Graph
+    "/next_cursor",               // Notion
+    "/nextCursor",
+    "/has_more", // Stripe
 ];
+/// Objects in which APIs wrap their result, or the data about its pages.
+const ENVELOPES: [&str; 5] = ["", "/data", "/result", "/meta", "/pagination"];
 
 /// Parsed nodes of one document, or of several pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -60,7 +66,7 @@ pub(crate) struct ParsedNodes {
     /// Whether nodes may be missing from the list.
     pub(crate) is_partial: bool,
     /// Key with which the last page announces another page.
-    pub(crate) next_page: Option<&'static str>,
+    pub(crate) next_page: Option<String>,
     /// Nodes of invalid items that have a name: as they were last reported, or else not ready.
     invalid: Vec<Node>,
     /// Errors of the first invalid items.
@@ -175,7 +181,7 @@ impl ParsedNodes {
 
     /// Returns what the operator should know about a valid list.
     pub(crate) fn note(&self) -> Option<Reason> {
-        let partial = match self.next_page {
+        let partial = match &self.next_page {
             Some(key) => Some(
                 Reason::new(format!("the list has further pages ({key}), so no node is removed"))
                     .with_help("return all nodes in one list"),
@@ -280,8 +286,9 @@ fn items<'a>(document: &'a Value, mapping: &Mapping) -> Result<Vec<&'a Value>, P
 }
 
 /// Returns the well-known key with which a document announces another page.
-fn next_page(document: &Value) -> Option<&'static str> {
-    NEXT_PAGE_KEYS.into_iter().find(|key| match document.pointer(key) {
+fn next_page(document: &Value) -> Option<String> {
+    let mut keys = ENVELOPES.iter().flat_map(|envelope| NEXT_PAGE_KEYS.map(|key| format!("{envelope}{key}")));
+    keys.find(|key| match document.pointer(key) {
         None | Some(Value::Null | Value::Bool(false)) => false,
         Some(value) => value != "" && value != 0,
     })

@@ -200,6 +200,8 @@ fn rejects_an_invalid_jsonpath_in_each_option() {
 #[test]
 fn a_list_that_announces_another_page_is_partial() {
     for (keys, is_partial) in [
+        (json!({ "data": { "nextPageToken": "a" } }), true),
+        (json!({ "has_more": true }), true),
         (json!({ "NextToken": "a" }), true),
         (json!({ "nextLink": "https://h/2" }), true),
         (json!({ "meta": { "pagination": { "next_page": 2 } } }), true),

@@ -70,7 +70,9 @@ impl Machine {
             .current_dir(self.0.path());
         command.env("HOME", self.0.path()).env("CLUSTER_HOST_API", "unix:none").env("NO_PROXY", "127.0.0.1");
         let (code, _, errors) = outcome(&command.output().unwrap());
-        let lines = errors.lines().filter(|line| !line.starts_with("downloading") && !line.ends_with("KiB"));
+        let lines = errors.lines().filter(|line| {
+            !line.starts_with("downloading") && !line.starts_with("configuration:") && !line.ends_with("KiB")
+        });
         (code, Vec::from_iter(lines).join("\n"))
     }
 
@@ -114,7 +116,7 @@ fn installs_upgrades_rolls_back_and_removes_with_or_without_a_lock_file() {
         let machine = Machine::new(section);
         machine.check_installs("install one.so", "one");
         machine.check_refuses("rollback strategy-c", "has no previous version");
-        machine.check_installs("install two.so", "two");
+        machine.check_installs("install two.so --plugins ./plugins", "two");
         machine.check_installs("install two.so", "two");
         machine.check_installs("rollback strategy-c", "one");
         machine.check_refuses("remove strategy-c", "topology hall would lose the strategy");
@@ -196,7 +198,10 @@ fn a_key_verifies_a_release_and_the_printed_steps_approve_it_in_a_signed_lock_fi
     machine.check_installs("install two.so", "two");
     // This is the state after an interruption between the two renames.
     machine.write("plugins/libstrategy_c.so", machine.read("one.so"));
+    machine.write("plugins/libstrategy_c.so.pending.minisig", machine.read("one.so.minisig"));
     machine.check_installs("list", "one");
+    machine.check_installs("install two.so", "two");
+    machine.check_installs("rollback strategy-c", "one");
 
     assert_eq!(machine.shell("cluster-host plugins lock; minisign -S -m plugins.lock").0, Some(0));
     machine.configure(&format!("{LOCK}\ntrusted_keys = ['{key}']"));
@@ -264,4 +269,6 @@ fn a_missing_library_is_named_even_if_the_shell_of_the_author_finds_it() {
         let (_, text) = machine.shell(&format!("{command} >&2"));
         assert!(text.contains(expected), "{command}: {text}");
     }
+    machine.check_installs("install one.so", "one");
+    machine.check_refuses("install needy.so", "needs libextra.so");
 }

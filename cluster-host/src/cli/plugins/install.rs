@@ -9,7 +9,8 @@ use serde::Deserialize;
 
 use super::{
     download::Location,
-    store::{Package, Store, StoreArgs, is_plain_name},
+    scope::ScopeArgs,
+    store::{Package, Store, is_plain_name},
 };
 use crate::cli::{Exit, print_error};
 
@@ -34,7 +35,7 @@ pub(super) struct InstallArgs {
     #[arg(long)]
     key: Option<TrustedKey>,
     #[command(flatten)]
-    store: StoreArgs,
+    scope: ScopeArgs,
 }
 
 #[derive(Debug, Clone, clap::Args)]
@@ -42,7 +43,7 @@ pub(super) struct NameArgs {
     /// Name of the plugin or of its file, as 'cluster-host plugins list' prints it
     name: String,
     #[command(flatten)]
-    store: StoreArgs,
+    scope: ScopeArgs,
 }
 
 /// Files of a release, by target triple. Later versions may add keys.
@@ -59,20 +60,20 @@ struct ReleaseFile {
 }
 
 pub(super) fn install(args: &InstallArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.store, out, async |store| store.install(&args.fetch(store.has_trusted_keys()).await?))
+    change(&args.scope, out, async |store| store.install(&args.fetch(store.has_trusted_keys()).await?))
 }
 
 pub(super) fn rollback(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.store, out, async |store| store.rollback(&args.name))
+    change(&args.scope, out, async |store| store.rollback(&args.name))
 }
 
 pub(super) fn remove(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.store, out, async |store| store.remove(&args.name))
+    change(&args.scope, out, async |store| store.remove(&args.name))
 }
 
 /// Runs an operation, and prints its result.
 fn change(
-    args: &StoreArgs,
+    args: &ScopeArgs,
     out: &mut dyn Write,
     operation: impl AsyncFnOnce(&Store) -> Result<String>,
 ) -> Result<ExitCode> {
@@ -123,7 +124,7 @@ async fn read_verified(location: &Location, expected: Option<ContentHash>) -> Re
     let actual = ContentHash::of_bytes(&bytes);
     if let Some(expected) = expected.filter(|expected| *expected != actual) {
         bail!(
-            "{location} has the SHA-256 {actual}, not {expected}; it is damaged, or is another file than its author named"
+            "{location} has the SHA-256 {actual}, not {expected}; it is damaged, or the hash is that of another file of the release"
         );
     }
     Ok(bytes)

@@ -6,20 +6,19 @@
 use std::{
     env::consts::DLL_SUFFIX,
     fs::{self, DirBuilder, File, Permissions},
-    io,
+    io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use cluster_client::{Client, Instance};
 use cluster_plugin::{
     ContentHash, InspectedPlugin, LockFile, PluginFile, PluginRegistry, RejectReason, RejectedPlugin, Source,
-    inspect_content, previous_path, sign_command, signature_path,
+    inspect_content, pending_path, sign_command, signature_path,
 };
 use cluster_sdk::ExportKind;
 
-use super::{DirectoryArgs, registry, summary, without_path};
+use super::{registry, scope::ScopeArgs, summary, without_path};
 use crate::{
     cli::{
         daemon_files::Files,
@@ -32,21 +31,10 @@ use crate::{
 
 /// Name of a new plugin until it is checked. The daemon ignores it, because of its extension.
 const STAGED: &str = ".staged";
+/// Second name of a plugin while it is replaced.
+const OLD: &str = ".old";
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
-
-// Without a doc comment, which would replace the description of the command.
-#[derive(Debug, Clone, clap::Args)]
-pub(super) struct StoreArgs {
-    #[command(flatten)]
-    directory: DirectoryArgs,
-    /// Configuration of the daemon [default: that of the running daemon, or cluster.toml here or in /etc/cluster-host]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Name of the daemon, if the machine has several
-    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
-    instance: Option<Instance>,
-}
 
 /// Content of a plugin file.
 pub(super) struct Package {
@@ -67,13 +55,15 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) async fn open(args: &StoreArgs) -> Result<Self> {
-        let (directories, file) = args.locate().await;
+    pub(super) async fn open(args: &ScopeArgs) -> Result<Self> {
+        let Files { plugins: directories, config: file } = args.locate().await?;
+        let shown = file.as_ref().map_or_else(|| "none".into(), |file| file.to_string_lossy());
+        writeln!(io::stderr(), "configuration: {shown}")?;
         let config = file.map(|file| config::load_plugin_settings(&file, &|name| std::env::var(name).ok()));
         let config = config.transpose().map_err(|errors| config_error(&errors))?.unwrap_or_default();
         let directory = directories.last().context("there is no plugin directory")?.clone();
         let is_new = !directory.exists();
-        let lock = lock_directory(&directory, is_new).map_err(|error| unwritable(&directory, &error))?;
+        let lock = lock_directory(&directory).map_err(|error| unwritable(&directory, &error))?;
         let mut store = Self { directory, is_new, config, registry: registry(&directories)?, _lock: lock };
         store.registry.apply_config(&store.config.plugins).map_err(|error| anyhow!("{error}"))?;
         Ok(store)
@@ -86,21 +76,22 @@ impl Store {
     /// Installs or replaces a plugin, and returns a description of the change.
     pub(super) fn install(&self, package: &Package) -> Result<String> {
         let staged = self.directory.join(STAGED);
-        self.remove_staged();
+        self.remove_temporary_files();
         write(&staged, &package.bytes)?;
         if let Some(signature) = &package.signature {
             write(&signature_path(&staged), signature)?;
         }
         let plugin = inspect_content(&staged).map_err(|rejected| refusal(package, &rejected))?;
         let path = self.destination(&plugin)?;
+        self.finish_interrupted(&path).map_err(|error| unwritable(&path, &error))?;
         let old = inspect_content(&path).ok();
         let is_same = old.as_ref().is_some_and(|old| old.content == plugin.content);
         if is_same && self.registry.verify(&path).is_ok() {
             return Ok(format!("{} is up to date: {}", path.display(), summary(&plugin.manifest)));
         }
         self.check_change(&path, Some(&plugin))?;
+        self.check_libraries(&plugin, old.as_ref())?;
         let note = self.approve(package, &plugin, &path)?;
-        warn_about_libraries(&plugin);
         let replaced = old.filter(|old| old.content != plugin.content);
         replace(&staged, &path, replaced.is_some()).map_err(|error| unwritable(&path, &error))?;
         let undo = replaced.map(|InspectedPlugin { manifest: old, .. }| {
@@ -135,7 +126,7 @@ impl Store {
     pub(super) fn remove(&self, name: &str) -> Result<String> {
         let path = &self.require(name)?.path;
         self.check_change(path, None)?;
-        for file in [path.clone(), previous_path(path)] {
+        for file in [path.clone(), previous_path(path), pending_path(path)] {
             let removed = remove_if_present(&file).and_then(|()| remove_if_present(&signature_path(&file)));
             removed.map_err(|error| unwritable(&file, &error))?;
         }
@@ -183,7 +174,9 @@ impl Store {
         let new_exports = new.map_or(&[][..], |new| &new.manifest.exports);
         for other in others.iter().filter(|other| other.path().is_some()) {
             if let Some(export) = new_exports.iter().find(|it| other.manifest().exports.contains(it)) {
-                bail!("{other} already has the {export}; remove that plugin first");
+                bail!(
+                    "{other} already has the {export}; remove that plugin, or select its directory with --plugins to upgrade it"
+                );
             }
         }
         let Some(&old) = old.first() else { return Ok(()) };
@@ -208,6 +201,27 @@ impl Store {
         Ok(())
     }
 
+    /// Refuses an upgrade that needs a further library which the system lacks. Otherwise, this is only a warning, because
+    /// `LD_LIBRARY_PATH` of the plugin process can provide a library too.
+    fn check_libraries(&self, plugin: &InspectedPlugin, old: Option<&InspectedPlugin>) -> Result<()> {
+        let Ok(cache) = fs::read("/etc/ld.so.cache") else { return Ok(()) };
+        let is_listed =
+            |library: &String| cache.split(|byte| *byte == 0).any(|it| it.ends_with(library.as_bytes()));
+        for library in plugin.libraries.iter().filter(|library| !is_listed(library)) {
+            let problem = format!(
+                "the plugin needs {}, which ldconfig does not list; install that library",
+                plain(library)
+            );
+            ensure!(
+                old.is_none_or(|old| old.libraries.contains(library)),
+                "{problem}, or copy the plugin to {} by hand",
+                self.directory.display()
+            );
+            print_error(&format_args!("warning: {problem}"));
+        }
+        Ok(())
+    }
+
     /// Checks that the daemon accepts a staged plugin. Only an unsigned lock file is changed for that, and then this
     /// returns a line about it.
     fn approve(&self, package: &Package, plugin: &InspectedPlugin, path: &Path) -> Result<String> {
@@ -220,7 +234,7 @@ impl Store {
         ensure!(
             !self.has_trusted_keys(),
             "the signed lock file does not list {}; run these steps, and then this command again:\n  \
-             cluster-host plugins install {} --sha256 {} --plugins new\n  \
+             cluster-host plugins install {} --sha256 {} --plugins new --config /dev/null\n  \
              cluster-host plugins lock --add --plugins new --output {}\n  {}",
             plugin.manifest.name,
             package.origin,
@@ -234,41 +248,30 @@ impl Store {
         Ok(format!("updated {}\n", lock.display()))
     }
 
-    fn remove_staged(&self) {
-        let staged = self.directory.join(STAGED);
-        for file in [signature_path(&staged), staged] {
-            let _missing = fs::remove_file(file);
+    /// Renames a signature that an interrupted installation has left behind, if it is that of the current plugin.
+    fn finish_interrupted(&self, path: &Path) -> io::Result<()> {
+        if let Ok(signature) = fs::read(signature_path(&pending_path(path)))
+            && let Ok(bytes) = fs::read(path)
+            && self.config.plugins.trusted_keys.iter().any(|key| key.has_signed(&bytes, &signature))
+        {
+            move_signature(&pending_path(path), path)?;
+        }
+        Ok(())
+    }
+
+    fn remove_temporary_files(&self) {
+        for file in [STAGED, OLD].map(|name| self.directory.join(name)) {
+            let _missing = (fs::remove_file(signature_path(&file)), fs::remove_file(file));
         }
     }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.remove_staged();
+        self.remove_temporary_files();
         if self.is_new {
             let _not_empty = fs::remove_dir(&self.directory);
         }
-    }
-}
-
-impl StoreArgs {
-    /// Returns the plugin directories, and the configuration that applies to them.
-    async fn locate(&self) -> (Vec<PathBuf>, Option<PathBuf>) {
-        let (given, instance) = (self.directory.plugins.clone(), self.instance.as_ref());
-        if self.config.is_some() {
-            return (given, self.config.clone());
-        }
-        let address = std::env::var("CLUSTER_HOST_API").ok().and_then(|address| address.parse().ok());
-        let client = address.map_or_else(|| Client::local(instance), Client::new);
-        let Files { config, plugins } = Files::find(Some(&client), instance).await;
-        let config = config.filter(|file| file.exists());
-        if self.directory.is_default() {
-            return (if plugins.is_empty() { given } else { plugins }, config);
-        }
-        let last = given.last().and_then(|directory| directory.canonicalize().ok());
-        let (same, others): (Vec<_>, Vec<_>) =
-            plugins.into_iter().partition(|it| it.canonicalize().ok() == last);
-        if same.is_empty() || last.is_none() { (given, None) } else { ([others, same].concat(), config) }
     }
 }
 
@@ -278,45 +281,48 @@ pub(super) fn is_plain_name(text: &str) -> bool {
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-+".contains(it))
 }
 
-/// Only a warning, because `LD_LIBRARY_PATH` of the plugin process can provide a library too.
-fn warn_about_libraries(plugin: &InspectedPlugin) {
-    let Ok(cache) = fs::read("/etc/ld.so.cache") else { return };
-    for library in &plugin.libraries {
-        if !cache.split(|byte| *byte == 0).any(|path| path.ends_with(library.as_bytes())) {
-            let library = plain(library);
-            print_error(&format_args!(
-                "warning: the plugin needs {library}, which ldconfig does not list; install that library"
-            ));
-        }
-    }
-}
-
-fn lock_directory(directory: &Path, is_new: bool) -> io::Result<File> {
-    if is_new {
-        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)?;
-        fs::set_permissions(directory, Permissions::from_mode(DIRECTORY_MODE))?;
+fn lock_directory(directory: &Path) -> io::Result<File> {
+    let missing = directory.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
+    for new in Vec::from_iter(missing).into_iter().rev() {
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(new)?;
+        // The umask of root must not hide the directory from the daemon.
+        fs::set_permissions(new, Permissions::from_mode(DIRECTORY_MODE))?;
     }
     let file = File::open(directory)?;
-    file.lock().map(|()| file)
+    if file.try_lock().is_err() {
+        writeln!(io::stderr(), "waiting for another process, which has locked {}", directory.display())?;
+        file.lock()?;
+    }
+    Ok(file)
 }
 
-/// Renames a staged plugin and its signature. In between, the daemon finds the signature of the previous version.
-fn replace(staged: &Path, path: &Path, keeps_previous: bool) -> io::Result<()> {
-    if keeps_previous {
-        let previous = previous_path(path);
-        for (file, link) in [(signature_path(path), signature_path(&previous)), (path.to_owned(), previous)] {
-            remove_if_present(&link)?;
-            if file.exists() {
-                fs::hard_link(file, link)?;
-            }
+/// Renames a staged plugin and its signature. Only afterwards does the old file replace the previous version.
+fn replace(staged: &Path, path: &Path, keeps_old: bool) -> io::Result<()> {
+    let old = path.with_file_name(OLD);
+    for (file, link) in [(path.to_owned(), old.clone()), (signature_path(path), signature_path(&old))] {
+        if keeps_old && file.exists() {
+            fs::hard_link(&file, &link).or_else(|_unsupported| fs::copy(&file, &link).map(drop))?;
         }
     }
-    if signature_path(staged).exists() {
-        fs::rename(signature_path(staged), signature_path(path))?;
-    } else {
-        remove_if_present(&signature_path(path))?;
+    move_signature(staged, &pending_path(path))?;
+    fs::rename(staged, path)?;
+    move_signature(&pending_path(path), path)?;
+    if keeps_old {
+        move_signature(&old, &previous_path(path))?;
+        fs::rename(old, previous_path(path))?;
     }
-    fs::rename(staged, path)
+    Ok(())
+}
+
+fn move_signature(from: &Path, to: &Path) -> io::Result<()> {
+    let (from, to) = (signature_path(from), signature_path(to));
+    if from.exists() { fs::rename(from, to) } else { remove_if_present(&to) }
+}
+
+fn previous_path(plugin: &Path) -> PathBuf {
+    let mut path = plugin.as_os_str().to_owned();
+    path.push(".previous");
+    path.into()
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
