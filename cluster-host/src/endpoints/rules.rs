@@ -22,6 +22,8 @@ const PANIC_MAX: Duration = Duration::from_secs(30);
 const STALE_MAX: Duration = Duration::from_mins(5);
 /// Time after the first answer of a topology in which the first probes end.
 const FIRST_PROBES_MAX: Duration = Duration::from_secs(5);
+/// Time after a failed first probe in which other daemons report whether the member is unreachable.
+const WITNESSES_MAX: Duration = Duration::from_secs(3);
 
 /// Members that a client is looking for.
 #[derive(Clone, Copy)]
@@ -72,7 +74,7 @@ pub(crate) fn select<'a>(
         };
     }
     let isolated_at = snapshot.isolated_at.filter(|at| unknown.is_some() && age(*at, now) < STALE_MAX);
-    let lost = those(&|member| was_serving(member, isolated_at.is_some()));
+    let lost = those(&|member| was_serving(member, isolated_at.is_some(), now));
     let last_loss = if up.is_empty() {
         let latest = lost.iter().map(|member| member.since).max();
         latest.filter(|at| age(*at, isolated_at.unwrap_or(now)) < PANIC_MAX)
@@ -141,13 +143,14 @@ fn unknown(
 }
 
 /// Whether a member is down only because the daemon has lost contact with it.
-fn was_serving(member: &Member, is_isolated: bool) -> bool {
+fn was_serving(member: &Member, is_isolated: bool, now: SystemTime) -> bool {
     use ReasonCode::{ConnectFailed, ConnectionLost, Frozen, Silent, Stopped, Unanswered, Unreachable};
     let is_lost = match member.reason_code() {
         Some(Unreachable | Frozen) => true,
         _ if member.state != MemberState::Down => false,
         Some(ConnectFailed | ConnectionLost) => true,
         Some(Silent) if !member.evidence.answered => true,
+        Some(Unanswered) if age(member.since, now) < WITNESSES_MAX => true,
         // A firewall can cause these too.
         Some(Stopped | Unanswered | Silent) => is_isolated,
         _ => false,

@@ -118,7 +118,13 @@ fn the_last_lost_instances_stay_for_30_s() {
     }
     Daemon::formed(None).lose("d1 d2", Stopped).check("d", "");
     // These have left while the daemon did not run.
-    Daemon::formed(None).restart().answer("w3").lose("d1 d2", Liveness::Unanswered).check("d", "");
+    Daemon::formed(None)
+        .restart()
+        .answer("w3")
+        .lose("d1 d2", Liveness::Unanswered)
+        .check("d", "1 2 stale")
+        .wait(3)
+        .check("d", "");
     // This is how the list of a seed describes a lost node.
     Daemon::formed(None)
         .describe(node("d1").with_not_ready())

@@ -15,7 +15,7 @@ use super::{
 use crate::cli::{Exit, print_error};
 
 pub(super) const EXAMPLES: &str = "\
-A running daemon notices the new file. After an error, nothing has changed.
+A running daemon notices the new file. After an interruption, the directory has the old or the new version.
 
 Examples:
   cluster-host plugins install https://example.com/v1.2.0/strategy-desks.toml --sha256 HASH

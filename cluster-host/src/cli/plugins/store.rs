@@ -31,8 +31,9 @@ use crate::{
 
 /// Name of a new plugin until it is checked. The daemon ignores it, because of its extension.
 const STAGED: &str = ".staged";
-/// Second name of a plugin while it is replaced.
-const OLD: &str = ".old";
+/// Suffixes of a plugin file while it is replaced, and afterwards.
+const OLD: &str = ".replaced";
+const PREVIOUS: &str = ".previous";
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
 
@@ -76,14 +77,14 @@ impl Store {
     /// Installs or replaces a plugin, and returns a description of the change.
     pub(super) fn install(&self, package: &Package) -> Result<String> {
         let staged = self.directory.join(STAGED);
-        self.remove_temporary_files();
+        self.remove_staged();
         write(&staged, &package.bytes)?;
         if let Some(signature) = &package.signature {
             write(&signature_path(&staged), signature)?;
         }
         let plugin = inspect_content(&staged).map_err(|rejected| refusal(package, &rejected))?;
         let path = self.destination(&plugin)?;
-        self.finish_interrupted(&path).map_err(|error| unwritable(&path, &error))?;
+        self.settle(&path).map_err(|error| unwritable(&path, &error))?;
         let old = inspect_content(&path).ok();
         let is_same = old.as_ref().is_some_and(|old| old.content == plugin.content);
         if is_same && self.registry.verify(&path).is_ok() {
@@ -93,7 +94,7 @@ impl Store {
         self.check_libraries(&plugin, old.as_ref())?;
         let note = self.approve(package, &plugin, &path)?;
         let replaced = old.filter(|old| old.content != plugin.content);
-        replace(&staged, &path, replaced.is_some()).map_err(|error| unwritable(&path, &error))?;
+        replace(&staged, &path).and(self.settle(&path)).map_err(|error| unwritable(&path, &error))?;
         let undo = replaced.map(|InspectedPlugin { manifest: old, .. }| {
             format!("\nto return to {}, run 'cluster-host plugins rollback {}'", old.version, old.name)
         });
@@ -107,7 +108,9 @@ impl Store {
 
     /// Swaps a plugin with its previous version.
     pub(super) fn rollback(&self, name: &str) -> Result<String> {
-        let path = previous_path(&self.require(name)?.path);
+        let current = &self.require(name)?.path;
+        self.settle(current).map_err(|error| unwritable(current, &error))?;
+        let path = with_suffix(current, PREVIOUS);
         ensure!(path.exists(), "{name} has no previous version; install the version that you need");
         let previous = self.registry.verify(&path).map_err(|rejected| {
             anyhow!("{}: {}; install that version again", path.display(), rejected.reason)
@@ -126,7 +129,7 @@ impl Store {
     pub(super) fn remove(&self, name: &str) -> Result<String> {
         let path = &self.require(name)?.path;
         self.check_change(path, None)?;
-        for file in [path.clone(), previous_path(path), pending_path(path)] {
+        for file in [path.clone(), with_suffix(path, PREVIOUS), with_suffix(path, OLD), pending_path(path)] {
             let removed = remove_if_present(&file).and_then(|()| remove_if_present(&signature_path(&file)));
             removed.map_err(|error| unwritable(&file, &error))?;
         }
@@ -145,6 +148,8 @@ impl Store {
             self.registry.files().iter().filter(|file| file.path.parent() == Some(&self.directory));
         files.find(|file| {
             let plugin = file.result.as_ref().ok().cloned().or_else(|| inspect_content(&file.path).ok());
+            // A damaged file has the name of its previous version.
+            let plugin = plugin.or_else(|| inspect_content(&with_suffix(&file.path, PREVIOUS)).ok());
             file.path.ends_with(name) || plugin.is_some_and(|it| it.manifest.name == name)
         })
     }
@@ -248,27 +253,33 @@ impl Store {
         Ok(format!("updated {}\n", lock.display()))
     }
 
-    /// Renames a signature that an interrupted installation has left behind, if it is that of the current plugin.
-    fn finish_interrupted(&self, path: &Path) -> io::Result<()> {
+    /// Ends a replacement, also a failed or interrupted one. If the plugin has changed, the old one becomes the previous version.
+    fn settle(&self, path: &Path) -> io::Result<()> {
         if let Ok(signature) = fs::read(signature_path(&pending_path(path)))
             && let Ok(bytes) = fs::read(path)
             && self.config.plugins.trusted_keys.iter().any(|key| key.has_signed(&bytes, &signature))
         {
             move_signature(&pending_path(path), path)?;
         }
-        Ok(())
+        let (old, previous) = (with_suffix(path, OLD), with_suffix(path, PREVIOUS));
+        if inspect_content(&old).is_ok() && fs::read(&old)? != fs::read(path).unwrap_or_default() {
+            if signature_path(&old).exists() {
+                move_signature(&old, &previous)?;
+            }
+            fs::rename(&old, previous)?;
+        }
+        remove_if_present(&old).and_then(|()| remove_if_present(&signature_path(&old)))
     }
 
-    fn remove_temporary_files(&self) {
-        for file in [STAGED, OLD].map(|name| self.directory.join(name)) {
-            let _missing = (fs::remove_file(signature_path(&file)), fs::remove_file(file));
-        }
+    fn remove_staged(&self) {
+        let staged = self.directory.join(STAGED);
+        let _missing = (fs::remove_file(signature_path(&staged)), fs::remove_file(staged));
     }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.remove_temporary_files();
+        self.remove_staged();
         if self.is_new {
             let _not_empty = fs::remove_dir(&self.directory);
         }
@@ -296,22 +307,18 @@ fn lock_directory(directory: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Renames a staged plugin and its signature. Only afterwards does the old file replace the previous version.
-fn replace(staged: &Path, path: &Path, keeps_old: bool) -> io::Result<()> {
-    let old = path.with_file_name(OLD);
-    for (file, link) in [(path.to_owned(), old.clone()), (signature_path(path), signature_path(&old))] {
-        if keeps_old && file.exists() {
-            fs::hard_link(&file, &link).or_else(|_unsupported| fs::copy(&file, &link).map(drop))?;
+/// Renames a staged plugin and its signature. The old file gets a second name first.
+fn replace(staged: &Path, path: &Path) -> io::Result<()> {
+    let old = with_suffix(path, OLD);
+    for (file, link) in [(signature_path(path), signature_path(&old)), (path.to_owned(), old)] {
+        if file.exists() {
+            fs::hard_link(&file, &link)
+                .or_else(|_unsupported| atomic_write(&fs::read(&file)?, &link, FILE_MODE))?;
         }
     }
     move_signature(staged, &pending_path(path))?;
     fs::rename(staged, path)?;
-    move_signature(&pending_path(path), path)?;
-    if keeps_old {
-        move_signature(&old, &previous_path(path))?;
-        fs::rename(old, previous_path(path))?;
-    }
-    Ok(())
+    move_signature(&pending_path(path), path)
 }
 
 fn move_signature(from: &Path, to: &Path) -> io::Result<()> {
@@ -319,9 +326,9 @@ fn move_signature(from: &Path, to: &Path) -> io::Result<()> {
     if from.exists() { fs::rename(from, to) } else { remove_if_present(&to) }
 }
 
-fn previous_path(plugin: &Path) -> PathBuf {
+fn with_suffix(plugin: &Path, suffix: &str) -> PathBuf {
     let mut path = plugin.as_os_str().to_owned();
-    path.push(".previous");
+    path.push(suffix);
     path.into()
 }
 
