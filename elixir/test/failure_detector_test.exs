@@ -78,7 +78,10 @@ defmodule FailureDetectorTest do
     gossip = [strategy: "authenticated_gossip", config: [multicast_if: "127.0.0.1"]]
     options = [secret: "a secret for this test", topologies: [shop: gossip]]
     refute call(a, :cluster_host_config, :uses_cookie, [Map.new([failure_detector: true] ++ options)])
-    assert {:error, {_, message}} = call(a, :cluster_host, :start_link, [[failure_detector: false] ++ options])
+
+    assert {:error, {_, message}} =
+             call(a, :cluster_host, :start_link, [[failure_detector: false] ++ options])
+
     assert message =~ "the option secret turns it on"
     start_clustered("b", options)
   end

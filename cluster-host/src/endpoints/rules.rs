@@ -29,7 +29,6 @@ const WITNESSES_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy)]
 pub(crate) enum Instances<'a> {
     Service(&'a ServiceQuery),
-    #[cfg_attr(not(feature = "dns"), expect(dead_code, reason = "only DNS has names of nodes"))]
     Nodes(&'a dyn Fn(&Member) -> bool),
 }
 
@@ -91,10 +90,6 @@ pub(crate) fn select<'a>(
 }
 
 /// Returns the names of all services with members, in lower case.
-#[cfg_attr(
-    not(any(feature = "dns", feature = "metrics")),
-    expect(dead_code, reason = "only these list services")
-)]
 pub(crate) fn service_names(snapshot: &Snapshot) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for member in snapshot.members.values() {

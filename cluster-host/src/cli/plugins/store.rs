@@ -94,7 +94,8 @@ impl Store {
         self.check_libraries(&plugin, old.as_ref())?;
         let note = self.approve(package, &plugin, &path)?;
         let replaced = old.filter(|old| old.content != plugin.content);
-        replace(&staged, &path).and(self.settle(&path)).map_err(|error| unwritable(&path, &error))?;
+        let (renamed, settled) = (replace(&staged, &path), self.settle(&path));
+        renamed.and(settled).map_err(|error| unwritable(&path, &error))?;
         let undo = replaced.map(|InspectedPlugin { manifest: old, .. }| {
             format!("\nto return to {}, run 'cluster-host plugins rollback {}'", old.version, old.name)
         });
