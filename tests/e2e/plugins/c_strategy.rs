@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::harness::{
     c_plugin::{build, config},
-    host::{Host, Launch, Plugins, cluster_host, outcome},
+    host::{Host, Launch, Plugins, children, cluster_host, outcome},
 };
 
 /// A missing file removes no node.
@@ -40,6 +40,24 @@ fn a_blocked_instance_is_killed() {
     let config = config("/dev/null") + "opts.isolation.process.hang_after = '500ms'";
     let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
     host.wait_health("hall", "degraded", &["no keep-alive within 500ms"]);
+}
+
+/// `docs/plugins/debugging.md` relies on the number of the descriptor.
+#[test]
+fn a_plugin_process_can_dump_core_only_with_the_option() {
+    let plugins = Plugins::with(&[]);
+    build(&plugins, &[]);
+    let is_possible = rustix::process::getrlimit(rustix::process::Resource::Core).maximum != Some(0);
+    for (option, expected) in [("", false), ("opts.isolation.process.core_dumps = true", is_possible)] {
+        let config = config("/dev/null") + option;
+        let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+        host.wait_topology("hall", "its start", |topology| topology["health"] == "running");
+        let process = children(&host)[0];
+        let limits = fs::read_to_string(format!("/proc/{process}/limits")).unwrap();
+        let (_, limit) = limits.split_once("Max core file size").unwrap();
+        assert_eq!(!limit.trim_start().starts_with('0'), expected, "{limits}");
+        assert!(fs::read(format!("/proc/{process}/fd/5")).unwrap().starts_with(b"\x7fELF"));
+    }
 }
 
 #[test]
