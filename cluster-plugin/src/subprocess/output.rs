@@ -61,8 +61,11 @@ impl OutputLines {
         } else {
             self.dropped = self.dropped.saturating_add(1);
         }
-        // After a panic, Rust prints a note about RUST_BACKTRACE.
-        if !line.starts_with("note: ") {
+        // After the cause, Rust prints a backtrace with indented frames, or a note about it.
+        if !["note: ", "stack backtrace:", "skipping backtrace", "  "]
+            .iter()
+            .any(|start| line.starts_with(start))
+        {
             self.last = line;
         }
     }

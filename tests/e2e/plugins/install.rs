@@ -121,7 +121,9 @@ fn installs_upgrades_rolls_back_and_removes_with_or_without_a_lock_file() {
         machine.check_installs("rollback strategy-c", "one");
         // This is the state after an interruption before the last rename.
         machine.shell("cd plugins; mv libstrategy_c.so.previous libstrategy_c.so.replaced");
+        machine.shell("ln -s ../cluster.toml plugins/libstrategy_c.so.previous.minisig");
         machine.check_installs("rollback strategy-c", "two");
+        assert!(!machine.path("plugins/libstrategy_c.so.minisig").exists(), "a link is not followed");
         machine.check_refuses("remove strategy-c", "topology hall would lose the strategy");
         machine.write("cluster.toml", "node.name = '${ONLY_THE_DAEMON_HAS_THIS}'");
         assert_eq!(machine.shell("cluster-host plugins remove strategy-c"), (Some(0), String::new()));

@@ -6,17 +6,18 @@
 use std::{
     env::consts::DLL_SUFFIX,
     fs::{self, DirBuilder, File, Permissions},
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use cluster_plugin::{
-    ContentHash, InspectedPlugin, LockFile, PluginFile, PluginRegistry, RejectReason, RejectedPlugin, Source,
-    inspect_content, pending_path, sign_command, signature_path,
+    ContentHash, InspectedPlugin, LockFile, PLUGIN_BYTES_MAX, PluginFile, PluginRegistry, RejectReason,
+    RejectedPlugin, Source, inspect_content, pending_path, sign_command, signature_path,
 };
 use cluster_sdk::ExportKind;
+use rustix::fs::{Mode, OFlags, open};
 
 use super::{registry, scope::ScopeArgs, summary, without_path};
 use crate::{
@@ -83,6 +84,12 @@ impl Store {
             write(&signature_path(&staged), signature)?;
         }
         let plugin = inspect_content(&staged).map_err(|rejected| refusal(package, &rejected))?;
+        // In a shared directory, the file of another user must not reach the lock file.
+        ensure!(
+            plugin.content == Some(ContentHash::of_bytes(&package.bytes)),
+            "another process has changed {}; try again",
+            staged.display()
+        );
         let path = self.destination(&plugin)?;
         self.settle(&path).map_err(|error| unwritable(&path, &error))?;
         let old = inspect_content(&path).ok();
@@ -122,7 +129,7 @@ impl Store {
             "{} has just changed; try again",
             path.display()
         );
-        let signature = fs::read(signature_path(&path)).ok();
+        let signature = read_without_link(&signature_path(&path)).ok();
         self.install(&Package { origin: path.display().to_string(), bytes, signature })
     }
 
@@ -314,12 +321,21 @@ fn replace(staged: &Path, path: &Path) -> io::Result<()> {
     for (file, link) in [(signature_path(path), signature_path(&old)), (path.to_owned(), old)] {
         if file.exists() {
             fs::hard_link(&file, &link)
-                .or_else(|_unsupported| atomic_write(&fs::read(&file)?, &link, FILE_MODE))?;
+                .or_else(|_unsupported| atomic_write(&read_without_link(&file)?, &link, FILE_MODE))?;
         }
     }
     move_signature(staged, &pending_path(path))?;
     fs::rename(staged, path)?;
     move_signature(&pending_path(path), path)
+}
+
+/// Reads a file for a copy that all users can read. In a shared directory, a link could lead to a secret.
+fn read_without_link(path: &Path) -> io::Result<Vec<u8>> {
+    let file =
+        open(path, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
+    let mut bytes = Vec::new();
+    File::from(file).take(PLUGIN_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 fn move_signature(from: &Path, to: &Path) -> io::Result<()> {

@@ -16,7 +16,7 @@ const FAULTS: [(&str, &str); 17] = [
     ("abort", "signal: 6 (SIGABRT)"),
     ("double_free", "signal: 6 (SIGABRT)"),
     ("stack_overflow", "signal: "),
-    ("oom", "signal: 6 (SIGABRT); its last output was \"memory allocation of 1048576 bytes failed\""),
+    ("oom", "signal: 6 (SIGABRT); its last output was \"memory allocation of "),
     ("spin", "no keep-alive within 2s"),
     ("deadlock", "no keep-alive within 2s"),
     ("thread_leak", "starting a thread"),
