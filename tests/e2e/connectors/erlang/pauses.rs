@@ -30,6 +30,10 @@ fn check_pause(arguments: &[&str], options: &str) {
     let mut healthy = Vec::from([A, B, C].map(start));
     let paused = start(PAUSED);
     wait_connected(healthy.iter().chain([&paused]).map(|pair| &pair.beam));
+    // While `global` exchanges names with new nodes, its own messages connect a node that continues.
+    for Pair { beam, .. } in healthy.iter().chain([&paused]) {
+        assert_eq!(beam.eval("global:sync()."), "ok");
+    }
 
     paused.beam.freeze();
     for Pair { host, .. } in &healthy {
