@@ -236,8 +236,7 @@ fn handle_messages(
 
 /// Sends a message of this type. With `disconnect_after`, it has the nodes that prevent a closing.
 async fn send_status(host: &HostHandle, kind: &str) -> io::Result<()> {
-    let obstacles = async { host.explain(host.node()?).await?.disconnect_obstacles };
-    match obstacles.await {
+    match host.disconnect_obstacles().await {
         Some(obstacles) => send(&json!({ "type": kind, "disconnect_obstacles": obstacles })),
         None => send(&json!({ "type": kind })),
     }

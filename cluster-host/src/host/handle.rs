@@ -224,7 +224,17 @@ impl HostHandle {
 
     /// Explains why a node is a member, or why it is not connected. Returns `None` for an unknown node.
     pub async fn explain(&self, node: NodeName) -> Option<Explanation> {
-        self.request(|reply| Command::Explain(node, reply)).await.flatten()
+        let explanation = self.request(|reply| Command::Explain(node, reply)).await.flatten();
+        // Otherwise, the members could lack a node that was just explained.
+        self.wait_published().await;
+        explanation
+    }
+
+    /// Returns the nodes that prevent a closing, or `None` without `disconnect_after`. It never waits for the disk.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn disconnect_obstacles(&self) -> Option<Vec<cluster_core::Obstacle>> {
+        let node = self.node()?;
+        self.request(|reply| Command::Explain(node, reply)).await.flatten()?.disconnect_obstacles
     }
 
     /// Removes a node that no strategy reports any more. Returns `None` for an unknown node.
