@@ -43,8 +43,10 @@ impl MemberFilter {
         match name {
             "state" => {
                 for text in value.split(',') {
-                    let state = serde_json::from_value(text.into());
-                    self.states.push(state.map_err(|_unknown| invalid("up, down, leaving or discovered"))?);
+                    let states =
+                        [MemberState::Up, MemberState::Down, MemberState::Leaving, MemberState::Discovered];
+                    let state = states.into_iter().find(|state| state.as_str() == text);
+                    self.states.push(state.ok_or_else(|| invalid("up, down, leaving or discovered"))?);
                 }
             }
             "topology" => {

@@ -170,6 +170,7 @@ pub enum Isolation {
     #[default]
     InProcess,
     /// A process of its own.
+    #[serde(other)]
     Process,
 }
 

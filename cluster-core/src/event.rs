@@ -43,8 +43,7 @@ pub struct Event {
 
 /// Kind of an [`Event`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum EventKind {
     /// A strategy reports a new node.
     NodeDiscovered,
@@ -60,9 +59,12 @@ pub enum EventKind {
     ConnectFailed,
     /// The status of a topology changed.
     TopologyChanged,
+    /// A kind of a later version. Apply its member like that of any other event.
+    Other,
 }
 
 names!(EventKind {
     NodeDiscovered => "node_discovered", NodeUp => "node_up", NodeDown => "node_down", NodeLeft => "node_left",
     NodeUpdated => "node_updated", ConnectFailed => "connect_failed", TopologyChanged => "topology_changed",
-});
+    Other => "other",
+} else Other);

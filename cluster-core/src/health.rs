@@ -6,8 +6,7 @@ use crate::name::names;
 
 /// Health of a topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum Health {
     /// The strategy has not reported yet.
     Starting,
@@ -23,4 +22,4 @@ pub enum Health {
 
 names!(Health {
     Starting => "starting", Running => "running", Degraded => "degraded", Denied => "denied", Stopped => "stopped",
-});
+} else Degraded);

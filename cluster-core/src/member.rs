@@ -53,9 +53,9 @@ pub struct SavedEvidence {
     /// Whether this start of the node has answered the failure detector.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub answered: bool,
-    /// Conclusion of the failure detector, while it keeps the member from being up.
+    /// Result of the failure detector, while it keeps the member from being up.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
-    pub conclusion: Option<Liveness>,
+    pub liveness: Option<Liveness>,
     /// Readiness in the newest description of the node by itself.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub readiness: Readiness,
@@ -123,8 +123,7 @@ pub struct MemberTopology {
 
 /// State of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum MemberState {
     /// The node is reported, and has never been up.
     Discovered,
@@ -140,8 +139,7 @@ pub enum MemberState {
 
 /// State of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum ConnectionState {
     /// The topology has no connector.
     None,
@@ -218,7 +216,7 @@ impl Member {
     }
 }
 
-names!(MemberState { Discovered => "discovered", Up => "up", Down => "down", Leaving => "leaving" });
+names!(MemberState { Discovered => "discovered", Up => "up", Down => "down", Leaving => "leaving" } else Down);
 names!(ConnectionState {
     None => "none", Down => "down", Connecting => "connecting", Up => "up", Unknown => "unknown",
-});
+} else Down);

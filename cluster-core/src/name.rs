@@ -164,9 +164,10 @@ impl FromStr for TopologyName {
     }
 }
 
-/// Implements `as_str` and `Display` for an enum, with the names that serde uses for its variants.
+/// Implements `as_str`, `Display` and the traits of serde for an enum. A name of a later version is read as the
+/// variant after `else`.
 macro_rules! names {
-    ($type:ident { $($variant:ident => $name:literal),+ $(,)? }) => {
+    ($type:ident { $($variant:ident => $name:literal),+ $(,)? } else $unknown:ident) => {
         impl $type {
             /// Returns the name in JSON, in logs and on the command line.
             #[must_use]
@@ -178,6 +179,23 @@ macro_rules! names {
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.pad(self.as_str())
+            }
+        }
+
+        #[cfg(feature = "serde")]
+        impl serde::Serialize for $type {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.as_str())
+            }
+        }
+
+        #[doc = concat!("A value of a later version is read as [`Self::", stringify!($unknown), "`].")]
+        #[cfg(feature = "serde")]
+        impl<'de> serde::Deserialize<'de> for $type {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let name = <String as serde::Deserialize>::deserialize(deserializer)?;
+                let known = [$(Self::$variant),+].into_iter().find(|variant| variant.as_str() == name);
+                Ok(known.unwrap_or(Self::$unknown))
             }
         }
     };

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 
-use crate::name::{NameError, NodeName};
+use crate::name::{NameError, NodeName, names};
 #[cfg(feature = "serde")]
 use crate::node_fields::NodeFields;
 
@@ -61,8 +61,7 @@ pub struct Node {
 
 /// Whether a node accepts new connections, according to itself or to a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum Readiness {
     /// It does.
     #[default]
@@ -74,6 +73,8 @@ pub enum Readiness {
     /// It has left.
     Left,
 }
+
+names!(Readiness { Ready => "ready", NotReady => "not_ready", Leaving => "leaving", Left => "left" } else NotReady);
 
 /// Error: bytes are not a valid list of nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

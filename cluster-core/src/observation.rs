@@ -13,8 +13,7 @@ use crate::{
 /// The last three values correspond to *faulty* in SWIM. The result of a TCP connection attempt distinguishes
 /// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum Liveness {
     /// The daemon has never answered. The member is up only by its heartbeats or its connection.
     Unanswered,
@@ -40,7 +39,7 @@ pub enum Observation {
     /// The daemon has stopped answering.
     Dead {
         /// A value for which [`Liveness::is_dead`] is true.
-        conclusion: Liveness,
+        liveness: Liveness,
         /// Start of the node that has stopped answering.
         incarnation: Option<u64>,
     },
@@ -53,7 +52,7 @@ impl Observation {
         match self {
             Self::Alive(_) => Liveness::Alive,
             Self::Unanswered => Liveness::Unanswered,
-            Self::Dead { conclusion, .. } => *conclusion,
+            Self::Dead { liveness, .. } => *liveness,
         }
     }
 }
@@ -91,4 +90,4 @@ impl Liveness {
 
 names!(Liveness {
     Unanswered => "unanswered", Alive => "alive", Unreachable => "unreachable", Stopped => "stopped", Frozen => "frozen",
-});
+} else Unanswered);

@@ -23,8 +23,7 @@ pub struct Reason(Arc<Content>);
 
 /// Stable name for the reason of a member, or of an event about a member. New versions may add codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum ReasonCode {
     /// The failure detector cannot reach the machine, or lost it repeatedly.
@@ -62,7 +61,6 @@ pub enum ReasonCode {
     /// The configuration of a topology has changed.
     Reconfigured,
     /// A code of a later version.
-    #[cfg_attr(feature = "serde", serde(other))]
     Other,
 }
 
@@ -87,7 +85,7 @@ names!(ReasonCode {
     Terminating => "terminating", Left => "left", Restarted => "restarted", ConnectFailed => "connect_failed",
     ConnectionLost => "connection_lost", Missing => "missing", Expired => "expired", Forgotten => "forgotten",
     Reconfigured => "reconfigured", Other => "other",
-});
+} else Other);
 
 impl Reason {
     /// Creates a reason without a code and a suggested fix.

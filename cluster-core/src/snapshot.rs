@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use imbl::{OrdMap, OrdSet};
 
 use crate::{
-    event::Event,
+    event::{Event, EventKind},
     member::Member,
     name::{NodeName, TopologyName},
     status::TopologyStatus,
@@ -81,15 +81,17 @@ impl Snapshot {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn apply(&mut self, event: &Event) {
+        let can_remove = event.kind != EventKind::Other;
         match (&event.node, &event.member) {
             (Some(node), Some(member)) => drop(self.members.insert(node.clone(), Arc::clone(member))),
-            (Some(node), None) => drop(self.members.remove(node)),
+            (Some(node), None) if can_remove => drop(self.members.remove(node)),
+            (Some(_), None) => {}
             (None, _) => match (&event.topology, &event.status) {
                 (Some(topology), Some(status)) => {
                     drop(self.topologies.insert(topology.clone(), Arc::clone(status)));
                 }
-                (Some(topology), None) => drop(self.topologies.remove(topology)),
-                (None, _) => {}
+                (Some(topology), None) if can_remove => drop(self.topologies.remove(topology)),
+                _ => {}
             },
         }
         (self.revision, self.is_isolated) = (event.revision, event.is_isolated);

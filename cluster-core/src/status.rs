@@ -1,8 +1,12 @@
 //! Status of a topology: its health, and the nodes that its strategy no longer reports.
 
-use std::time::SystemTime;
+use std::{fmt, time::SystemTime};
 
-use crate::{health::Health, name::NodeName, reason::Reason};
+use crate::{
+    health::Health,
+    name::{NodeName, names},
+    reason::Reason,
+};
 
 /// Status of a topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,8 +43,7 @@ pub const NAMES_SHOWN_MAX: usize = 100;
 
 /// Why a strategy does not report a node any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum MissingCause {
     /// Its answers contain other nodes, but not this one.
     NotListed,
@@ -51,6 +54,10 @@ pub enum MissingCause {
     /// It has not answered since `cluster-host` restarted, or since its configuration changed.
     NoAnswer,
 }
+
+names!(MissingCause {
+    NotListed => "not_listed", NoNodes => "no_nodes", Silent => "silent", NoAnswer => "no_answer",
+} else NotListed);
 
 /// A node that its strategy does not report any more, and that the topology has not removed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::{name::NodeName, observation::Liveness};
+use crate::{
+    name::{NodeName, names},
+    observation::Liveness,
+};
 
 /// Course of a suspicion, in the sense of SWIM: a member has not answered, and is probed through other daemons.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,13 +35,12 @@ pub struct Witness {
     /// Name of the witness.
     pub name: NodeName,
     /// Its own result, if it had already found the suspect dead.
-    pub conclusion: Option<Liveness>,
+    pub liveness: Option<Liveness>,
 }
 
 /// Result of a TCP connection to the port of a daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
 pub enum PortState {
     /// The kernel accepted the connection: the daemon exists.
     Open,
@@ -47,6 +49,8 @@ pub enum PortState {
     /// A firewall refused the connection with an ICMP message. It shows nothing about the machine.
     Rejected,
 }
+
+names!(PortState { Open => "open", Closed => "closed", Rejected => "rejected" } else Rejected);
 
 impl Suspicion {
     /// Returns three sentences for an operator: about the origin, the witnesses and the port.
@@ -73,8 +77,8 @@ impl Suspicion {
 
 impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.conclusion {
-            Some(conclusion) => write!(f, "{} had found it {conclusion}", self.name),
+        match self.liveness {
+            Some(liveness) => write!(f, "{} had found it {liveness}", self.name),
             None => write!(f, "{} had no answer", self.name),
         }
     }

@@ -93,6 +93,9 @@ pub struct Sessions {
     established: BTreeMap<u64, Session>,
     routes: BTreeMap<Endpoint, Route>,
     transmits: VecDeque<(Endpoint, Vec<u8>)>,
+    /// Replaces the random key of each handshake, so that a recording can be repeated.
+    #[cfg(test)]
+    ephemeral_key: Option<Key>,
 }
 
 /// Payload of both messages of a handshake, in CBOR.
@@ -178,6 +181,8 @@ impl Sessions {
             established: BTreeMap::new(),
             routes: BTreeMap::new(),
             transmits: VecDeque::new(),
+            #[cfg(test)]
+            ephemeral_key: None,
         }
     }
 
@@ -464,6 +469,11 @@ impl Sessions {
     fn handshake(&self, id: u64, key: &Key, is_initiator: bool) -> Option<HandshakeState> {
         let prologue = [&header(INITIATION, id), self.cluster.as_bytes()].concat();
         let builder = Builder::new(PROTOCOL.parse().ok()?).psk(0, key).ok()?.prologue(&prologue).ok()?;
+        #[cfg(test)]
+        let builder = match &self.ephemeral_key {
+            Some(key) => builder.fixed_ephemeral_key_for_testing_only(key),
+            None => builder,
+        };
         if is_initiator { builder.build_initiator() } else { builder.build_responder() }.ok()
     }
 }

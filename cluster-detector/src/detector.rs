@@ -12,7 +12,7 @@ use self::{broadcasts::Broadcasts, turns::Turns};
 use crate::{
     budget::Budget,
     digest::Digest,
-    message::{Body, Conclusion, Description, NodeId, Target},
+    message::{Body, Description, NodeId, ProbeResult, Target},
     options::Options,
     output::Output,
     peer::Peer,
@@ -227,7 +227,7 @@ impl Detector {
         let Some(peer) = self.peers.get(NodeId::of(name)) else { return };
         if let Some(liveness) = peer.liveness() {
             if !peer.is_alive() {
-                self.report(name.clone(), Conclusion { liveness, incarnation: peer.incarnation });
+                self.report(name.clone(), ProbeResult { liveness, incarnation: peer.incarnation });
             }
             self.confirm_member(name, now);
         }

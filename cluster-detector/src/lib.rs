@@ -36,7 +36,7 @@
 //!    nack. So a daemon that is slow or cut off sends no alert, and decides for itself after the grace period.
 //! 5. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process has a
 //!    grace period. If its port is open, the ping is repeated by TCP, as in memberlist.
-//! 6. The conclusion is sent as an *alert*, as in [Rapid]. Each receiver verifies it with a short probe. This
+//! 6. The result is sent as an *alert*, as in [Rapid]. Each receiver verifies it with a short probe. This
 //!    replaces SWIM's wait for a refutation by gossip.
 //! 7. Each ack has a digest of the living members, which reveals lost news.
 //! 8. An earlier incarnation of a name changes nothing while a later one answers, as in memberlist.

@@ -97,7 +97,7 @@ pub(crate) enum Body {
     /// News: the sender has changed. It does not show that the sender can be reached.
     #[n(5)]
     Description(#[n(0)] Description),
-    /// News: conclusions of the sender.
+    /// News: results of the sender.
     #[n(6)]
     Alerts(#[n(0)] Vec<Alert>),
     /// News: the sender no longer observes this node.
@@ -182,23 +182,23 @@ pub(crate) struct Opinion {
     #[n(0)]
     pub(crate) target: NodeId,
     #[n(1)]
-    pub(crate) conclusion: Option<Conclusion>,
+    pub(crate) result: Option<ProbeResult>,
 }
 
-/// Conclusion that an observer sends to its subscribers, which verify it.
+/// Result that an observer sends to its subscribers, which verify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Alert {
     #[n(0)]
     pub(crate) target: NodeId,
     #[n(1)]
-    pub(crate) conclusion: Conclusion,
+    pub(crate) result: ProbeResult,
 }
 
 /// Result for one incarnation of a node that does not answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct Conclusion {
+pub(crate) struct ProbeResult {
     #[cbor(n(0), with = "liveness")]
     pub(crate) liveness: Liveness,
     #[n(1)]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cluster_core::{Liveness, NodeName, Observation, PortState, Suspicion};
 
 use crate::{
-    message::{Conclusion, Description, NodeId, Revision},
+    message::{Description, NodeId, ProbeResult, Revision},
     route::Route,
 };
 
@@ -27,7 +27,7 @@ pub(crate) struct Peer {
     /// Time of the last ping that the peer has answered.
     pub(crate) answered_at: Option<Instant>,
     /// Time of the last result other than an ack. At first, it is the time at which the peer was added.
-    pub(crate) concluded_at: Instant,
+    pub(crate) declared_at: Instant,
     /// Time of the last ping outside of a probe.
     pub(crate) pinged_at: Instant,
     /// Upper estimate of the time that an ack needs.
@@ -65,10 +65,10 @@ pub(crate) enum Subscription {
     Inactive,
 }
 
-/// Age of the connection that a connector holds to a peer, compared with the last conclusion about that peer.
+/// Age of the connection that a connector holds to a peer, compared with the last result about that peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionAge {
-    /// A connection may exist that is older than the last conclusion. It may be dead without a sign.
+    /// A connection may exist that is older than the last result. It may be dead without a sign.
     Old,
     None,
     /// The connection was opened after the peer was found dead.
@@ -87,7 +87,7 @@ impl Peer {
             observer: None,
             subscription: Subscription::None,
             answered_at: None,
-            concluded_at: now,
+            declared_at: now,
             pinged_at: now,
             round_trip: Duration::ZERO,
             confirm_from: None,
@@ -135,7 +135,7 @@ impl Peer {
     /// longer be reached. So a dead peer must answer a later ping, within the `timeout`.
     pub(crate) fn is_fresh(&self, sent_at: Instant, timeout: Duration, now: Instant) -> bool {
         if self.is_dead() {
-            self.concluded_at <= sent_at && now <= sent_at + timeout
+            self.declared_at <= sent_at && now <= sent_at + timeout
         } else {
             self.answered_at.max(self.confirm_from) <= Some(sent_at)
                 && now <= sent_at + timeout + GRACE_PERIOD
@@ -203,7 +203,7 @@ impl Peer {
         (self.daemon_state, self.suspicion) = (None, None);
         self.set_liveness(Liveness::Alive, version);
         let observation = if is_frozen && !self.has_left {
-            Observation::Dead { conclusion: Liveness::Frozen, incarnation: self.incarnation }
+            Observation::Dead { liveness: Liveness::Frozen, incarnation: self.incarnation }
         } else {
             Observation::Alive(node)
         };
@@ -211,15 +211,15 @@ impl Peer {
     }
 
     /// Sets the result for a peer that does not answer. Returns whether it is new.
-    pub(crate) fn conclude(
+    pub(crate) fn declare(
         &mut self,
-        Conclusion { liveness, incarnation }: Conclusion,
+        ProbeResult { liveness, incarnation }: ProbeResult,
         now: Instant,
     ) -> bool {
         if (self.liveness, self.incarnation) == (Some(liveness), incarnation) {
             return false;
         }
-        (self.incarnation, self.concluded_at, self.witness) = (incarnation, now, None);
+        (self.incarnation, self.declared_at, self.witness) = (incarnation, now, None);
         if matches!(liveness, Liveness::Frozen | Liveness::Stopped) {
             self.daemon_state = Some(liveness);
         }
@@ -251,10 +251,10 @@ impl Peer {
         Some(liveness)
     }
 
-    /// Returns the conclusion, if the peer is dead.
-    pub(crate) fn conclusion(&self) -> Option<Conclusion> {
+    /// Returns the result, if the peer is dead.
+    pub(crate) fn result(&self) -> Option<ProbeResult> {
         let liveness = self.liveness.filter(|liveness| liveness.is_dead())?;
-        Some(Conclusion { liveness, incarnation: self.incarnation })
+        Some(ProbeResult { liveness, incarnation: self.incarnation })
     }
 
     /// Whether a start is earlier than one that answers, and has not left.

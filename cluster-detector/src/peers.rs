@@ -12,7 +12,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
     digest::Digest,
-    message::{Conclusion, NodeId},
+    message::{NodeId, ProbeResult},
     peer::{GRACE_PERIOD, Peer, Subscription},
     route::Location,
 };
@@ -86,16 +86,16 @@ impl Peers {
         self.digest
     }
 
-    /// Whether the conclusion of another observer is news about the current start of a peer. An answer within the
+    /// Whether the result of another observer is news about the current start of a peer. An answer within the
     /// grace period refutes [`Liveness::Frozen`].
-    pub(crate) fn applies(&self, target: NodeId, conclusion: Conclusion, now: Instant) -> bool {
+    pub(crate) fn applies(&self, target: NodeId, result: ProbeResult, now: Instant) -> bool {
         let answered_at = self.get(target).and_then(|peer| peer.answered_at);
-        if conclusion.liveness == Liveness::Frozen && answered_at.is_some_and(|at| now < at + GRACE_PERIOD) {
+        if result.liveness == Liveness::Frozen && answered_at.is_some_and(|at| now < at + GRACE_PERIOD) {
             return false;
         }
         let is_news =
-            |peer: &Peer| !peer.has_died(conclusion.incarnation) && !peer.supersedes(conclusion.incarnation);
-        conclusion.liveness.is_dead() && self.get(target).is_some_and(is_news)
+            |peer: &Peer| !peer.has_died(result.incarnation) && !peer.supersedes(result.incarnation);
+        result.liveness.is_dead() && self.get(target).is_some_and(is_news)
     }
 
     /// Whether a peer has the host of the local node, or an address of another peer.

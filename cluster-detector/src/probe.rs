@@ -1,4 +1,4 @@
-//! Probe of one peer: the evidence so far, the messages of each round, and the conclusion.
+//! Probe of one peer: the evidence so far, the messages of each round, and the result.
 //!
 //! All limits are numbers of rounds. A round lasts until the local daemon runs again, so its own pauses do not
 //! count.
@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use cluster_core::{Liveness, NodeName, PortState, Suspicion, Witness};
 
-use crate::{budget::Priority, message::Conclusion, peer::Peer, route::Search};
+use crate::{budget::Priority, message::ProbeResult, peer::Peer, route::Search};
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
@@ -73,8 +73,8 @@ pub(crate) struct Probe {
     round_trip: Option<u32>,
     /// Value of `witnessed` when an alert arrived.
     alerted_at: Option<u32>,
-    /// Conclusion of another daemon, from an alert or a nack.
-    reported: Option<Conclusion>,
+    /// Result of another daemon, from an alert or a nack.
+    reported: Option<ProbeResult>,
     /// Whether the machine has answered after another daemon could not reach it, as across a broken link.
     is_report_refuted: bool,
     port_answer: Option<PortAnswer>,
@@ -118,24 +118,24 @@ impl Probe {
     }
 
     /// Records the reply of a witness for the operator.
-    pub(crate) fn add_witness(&mut self, name: &NodeName, conclusion: Option<Liveness>) {
+    pub(crate) fn add_witness(&mut self, name: &NodeName, liveness: Option<Liveness>) {
         let witnesses = &mut self.suspicion.witnesses;
         witnesses.retain(|witness| witness.name != *name);
-        witnesses.insert(0, Witness { name: name.clone(), conclusion });
+        witnesses.insert(0, Witness { name: name.clone(), liveness });
         witnesses.truncate(SHOWN_WITNESSES_MAX);
     }
 
     /// Handles an alert. Its sender has done the long probe, so a short one is enough.
-    pub(crate) fn handle_alert(&mut self, sender: &str, conclusion: Conclusion) {
-        self.reported = Some(conclusion);
+    pub(crate) fn handle_alert(&mut self, sender: &str, result: ProbeResult) {
+        self.reported = Some(result);
         self.alerted_at.get_or_insert(self.witnessed);
         self.suspicion.raised_by.get_or_insert_with(|| sender.to_owned());
-        self.suspicion.alert.get_or_insert(conclusion.liveness);
+        self.suspicion.alert.get_or_insert(result.liveness);
     }
 
-    /// Handles the conclusion of a witness. It may be out of date, so the probe is not shortened.
-    pub(crate) fn handle_opinion(&mut self, conclusion: Conclusion) {
-        self.reported = Some(conclusion);
+    /// Handles the result of a witness. It may be out of date, so the probe is not shortened.
+    pub(crate) fn handle_opinion(&mut self, result: ProbeResult) {
+        self.reported = Some(result);
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
@@ -258,7 +258,7 @@ impl Probe {
 
     /// Returns the result, if the probe ends with this round. `grace_rounds` is the longest probe. A daemon that
     /// `is_cut_off` ends all suspicions in one round, because its list would otherwise first shrink.
-    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<Conclusion> {
+    pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<ProbeResult> {
         let (own, has_grace) = match self.suspicion.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
             // The daemon of the peer may restart together with the local one.
@@ -277,7 +277,7 @@ impl Probe {
         if !matches!(self.purpose, Purpose::Contact(_)) {
             // A last survivor has no witnesses, and decides after the grace period.
             let is_over = has_expired || (self.is_witnessed() && !has_grace);
-            return is_over.then_some(Conclusion { liveness, incarnation });
+            return is_over.then_some(ProbeResult { liveness, incarnation });
         }
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
         // After a start without UDP, the witnesses reply only after seconds.
@@ -287,9 +287,9 @@ impl Probe {
         // Only a peer that has answered can be found dead. An answer to another daemon is enough.
         match self.reported {
             Some(reported) if is_verified && !peer.has_died(reported.incarnation) => {
-                Some(Conclusion { liveness, ..reported })
+                Some(ProbeResult { liveness, ..reported })
             }
-            _ => (rounds >= ROUNDS).then(|| Conclusion {
+            _ => (rounds >= ROUNDS).then(|| ProbeResult {
                 liveness: peer.liveness().unwrap_or(Liveness::Unanswered),
                 incarnation,
             }),

@@ -444,12 +444,11 @@ handle_line(Line, State) ->
             State
     end.
 
-handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text}, State) ->
-    IsExpected = Level =:= <<"warn">> andalso is_about_stopped_node(Text, State),
+handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text} = Line, State) ->
+    IsExpected = Level =:= <<"warn">> andalso is_map_key(maps:get(<<"node">>, Line, nil), State#state.stopped),
     %% These lines would fill the output of tests.
     IsNoise = Level =:= <<"info">> andalso is_alone(State),
-    not IsNoise andalso cluster_host_config:applies(Text, cluster_host_secret:reveal(State#state.options)) andalso
-        logger:log(case IsExpected of true -> info; false -> log_level(Level) end, "cluster-host: ~ts", [Text]),
+    IsNoise orelse logger:log(case IsExpected of true -> info; false -> log_level(Level) end, "cluster-host: ~ts", [Text]),
     State;
 handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
     set_obstacles(Message, State#state{unanswered_ticks = 0});
@@ -486,7 +485,7 @@ handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) 
     {Server, Marked} = {self(), Request#{suspect => is_suspect(maps:get(<<"node">>, Request, nil), State)}},
     Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
     State#state{requests = Requests#{Pid => Request}};
-handle_message(#{<<"node">> := Node} = Event, State) when Node =/= nil ->
+handle_message(#{<<"node">> := Node, <<"member">> := _} = Event, State) when Node =/= nil ->
     handle_event(Event, State);
 handle_message(_, State) ->
     State.
@@ -509,9 +508,6 @@ finish_request(Pid, Result, State) ->
         error ->
             State
     end.
-
-is_about_stopped_node(Line, #state{stopped = Stopped}) ->
-    lists:any(fun(Node) -> is_map_key(Node, Stopped) end, [Node || <<"node=", Node/binary>> <- string:split(Line, " ", all)]).
 
 %% Forgets how the last connection of a node ended.
 forget(Node, #state{stopped = Stopped} = State) ->
@@ -537,6 +533,7 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
 reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed by disconnect_after">>;
 reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
 
-log_level(<<"trace">>) -> debug;
+log_level(Level) when Level =:= <<"trace">>; Level =:= <<"debug">> -> debug;
 log_level(<<"warn">>) -> warning;
-log_level(Level) -> binary_to_existing_atom(Level, utf8).
+log_level(<<"error">>) -> error;
+log_level(_) -> info.

@@ -2,7 +2,7 @@
 %%
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
--export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1, applies/2]).
+-export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1]).
 -export([has_source/1, in_use/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
@@ -22,6 +22,8 @@
     warnings => [unicode:chardata()]
 }.
 
+%% Versions of the protocol on standard input and output that this package supports.
+-define(PROTOCOLS, [1]).
 %% Functions that connect nodes. The name of the node is added to the arguments of the first two.
 -define(FUNCTIONS, #{
     connect => {net_kernel, connect_node, []},
@@ -103,12 +105,6 @@ in_use(Options) ->
         false -> Options
     end.
 
-%% Returns whether a warning of cluster-host is true for the instance. cluster-host does not receive the
-%% delegated topologies.
--spec applies(binary(), map()) -> boolean().
-applies(Warning, Options) ->
-    string:find(Warning, "topologies: without a topology") =:= nomatch orelse not is_alone(Options) andalso delegated(Options) =:= [].
-
 %% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
 %% installed program finds its own.
 -spec program(map()) -> {file:filename_all(), [file:filename_all()]}.
@@ -133,9 +129,9 @@ priv_directory() ->
         Directory -> Directory
     end.
 
-%% Returns the keys `config` and `optional` of the first message, for the current name and cookie of this
-%% node.
--spec start_message(map()) -> #{config := map(), optional := [path()]}.
+%% Returns the keys `protocols`, `config` and `optional` of the first message, for the current name and cookie
+%% of this node.
+-spec start_message(map()) -> #{protocols := [pos_integer()], config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
     [invalid([failure_detector, disconnect_after], "libcluster runs the topology ~ts, and would connect nodes too early; "
@@ -146,6 +142,7 @@ start_message(Options) ->
         topologies => maps:from_list([{Name, topology(Name, Topology, Options)} || #{name := Name, topology := Topology} <- Running])
     },
     #{
+        protocols => ?PROTOCOLS,
         config => value([], Config),
         optional => [[topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths]
     }.
@@ -159,7 +156,9 @@ functions(Options) ->
 %% Returns a line for each topology that is idle, and for each option that the translation leaves out.
 -spec warnings(map()) -> [unicode:chardata()].
 warnings(Options) ->
-    [[path([topologies, Name]), ": ", Text] || {Name, #{warnings := Texts}} <- translations(Options), Text <- Texts].
+    IsEmpty = not is_alone(Options) andalso running(Options) =:= [] andalso delegated(Options) =:= [],
+    [[path([topologies, Name]), ": ", Text] || {Name, #{warnings := Texts}} <- translations(Options), Text <- Texts] ++
+        ["topologies: without a topology, no node is discovered" || IsEmpty].
 
 %% Returns the topologies that only libcluster can run.
 -spec delegated(map()) -> [{term(), term()}].

@@ -40,7 +40,9 @@ operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}
 operate(#{<<"type">> := <<"list">>}, #{list_nodes := List}) ->
     #{nodes => call(List, [])};
 operate(#{<<"type">> := <<"test_connections">>, <<"timeout_ms">> := Timeout}, _) ->
-    cluster_host_guard:test(Timeout).
+    cluster_host_guard:test(Timeout);
+operate(#{<<"type">> := Type}, _) ->
+    #{error => text("this version of the package cluster_host has no request ~ts", [Type])}.
 
 probe_and_connect(Node, Connect, IsSuspect) ->
     case timer:tc(cluster_host_probe, probe, [Node]) of

@@ -130,8 +130,7 @@ errors(Line, Options) ->
             Errors;
         #{<<"level">> := <<"warn">>, <<"text">> := Text} ->
             %% Otherwise, the process that starts next logs the same.
-            cluster_host_config:is_alone(Options) andalso cluster_host_config:applies(Text, Options) andalso
-                logger:warning("cluster-host: ~ts", [Text]),
+            cluster_host_config:is_alone(Options) andalso logger:warning("cluster-host: ~ts", [Text]),
             [];
         _ ->
             []

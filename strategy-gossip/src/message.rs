@@ -42,7 +42,7 @@
 //! There is no such copy of a leave message, because libcluster would connect to the leaving node.
 //!
 //! The keys are a few constant atoms, and the values are binaries, because an Erlang node never frees an
-//! atom. Atoms are read in all four encodings, and unknown keys are skipped. [`crate::protection`] describes
+//! atom. Atoms are read in all four encodings, and unknown keys and kinds are skipped. [`crate::protection`] describes
 //! the rest of a datagram.
 
 use std::{borrow::Cow, net::Ipv4Addr, num::NonZeroU16, time::Duration};
@@ -77,6 +77,8 @@ pub(crate) enum Content<'a> {
     Request(Request<'a>),
     /// Page of the member list.
     Page(Page<'a>),
+    /// Message of a later version. It has no effect.
+    Unknown,
 }
 
 /// Heartbeat of a node.
@@ -155,8 +157,15 @@ impl<'a> Message<'a> {
     pub(crate) fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut reader = Reader::open(bytes)?;
         let mut fields = Fields::default();
-        for _ in 0..reader.map()? {
+        let pairs = reader.map()?;
+        let mut first_pair = reader;
+        for _ in 0..pairs {
             fields.read_pair(&mut reader)?;
+        }
+        // Only daemons send an incarnation, and their first value is always the sender.
+        if fields.subject.is_none() && fields.incarnation.is_some() {
+            first_pair.atom()?;
+            fields.subject = Some((Kind::Unknown, text(&mut first_pair)?.into()));
         }
         Some((fields.message()?, reader.rest()))
     }
@@ -172,6 +181,7 @@ impl<'a> Message<'a> {
                 return write_atom(buffer, self.sender.as_str());
             }
             Content::Listening => map.text("listening", self.sender.as_str()),
+            Content::Unknown => map.text("unknown", self.sender.as_str()),
             Content::Leave => map.text("leaving", self.sender.as_str()),
             Content::Heartbeat(heartbeat) => {
                 map.text("alive", self.sender.as_str());
@@ -278,6 +288,7 @@ enum Kind {
     Listening,
     Request,
     Page,
+    Unknown,
 }
 
 /// Values of a map while it is read.
@@ -352,6 +363,7 @@ impl<'a> Fields<'a> {
                 monitored: self.monitored.is_some(),
                 newest: self.newest,
             }),
+            Kind::Unknown => Content::Unknown,
             Kind::Listening => Content::Listening,
             Kind::Request => Content::Request(Request { to: self.to?.into(), after: self.after?.into() }),
             Kind::Page => Content::Page(self.page()?),

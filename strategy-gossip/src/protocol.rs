@@ -258,6 +258,9 @@ impl Protocol {
             self.note_other_cluster(cluster);
             return Received::OtherCluster;
         }
+        if *content == Content::Unknown {
+            return Received::Unknown;
+        }
         if let Err(received) = self.check_freshness(now, source, opened) {
             // The challenge that follows is a heartbeat.
             if let (Received::Unproven, Content::Heartbeat(heartbeat)) = (received, content) {
@@ -383,7 +386,7 @@ impl Protocol {
                 self.handle_page(now, page);
                 PeerUpdate::Renewed
             }
-            Content::ForLibcluster | Content::Listening => PeerUpdate::Renewed,
+            Content::ForLibcluster | Content::Listening | Content::Unknown => PeerUpdate::Renewed,
         };
         match update {
             PeerUpdate::New | PeerUpdate::Changed | PeerUpdate::Renewed => Received::Accepted,

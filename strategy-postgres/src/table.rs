@@ -239,3 +239,27 @@ impl fmt::Display for TableNameError {
 impl std::error::Error for TableNameError {}
 
 cluster_sdk::string_option!(TableName);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the lines in the brackets of `CREATE TABLE`, with single spaces.
+    fn definitions(sql: &str) -> Vec<String> {
+        let lines = sql.lines().skip_while(|line| !line.contains("CREATE TABLE")).skip(1);
+        let inner = lines.take_while(|line| !line.trim().starts_with(')'));
+        inner.map(|line| Vec::from_iter(line.split_whitespace()).join(" ")).collect()
+    }
+
+    #[test]
+    fn the_last_release_can_use_a_new_table() {
+        let released = definitions(&test_support::read_released("table.sql"));
+        let (kept, added): (Vec<_>, _) =
+            definitions(&TableName::default().create()).into_iter().partition(|line| released.contains(line));
+        assert!(!released.is_empty());
+        assert_eq!(kept, released);
+        for column in added {
+            assert!(column.contains("DEFAULT") || !column.contains("NOT NULL"), "{column} needs a default");
+        }
+    }
+}

@@ -17,3 +17,4 @@ mod plugins;
 mod recipes;
 mod reliability;
 mod strategies;
+mod upgrades;

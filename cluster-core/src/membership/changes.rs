@@ -100,7 +100,7 @@ impl Membership {
         if !is_watched {
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
-        if let Some(Observation::Dead { conclusion: Liveness::Unreachable | Liveness::Frozen, .. }) =
+        if let Some(Observation::Dead { liveness: Liveness::Unreachable | Liveness::Frozen, .. }) =
             observation
         {
             self.expire_overruled(name, &record, now);

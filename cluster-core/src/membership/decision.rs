@@ -20,8 +20,8 @@ pub(super) struct Decision {
     pub(super) state: MemberState,
     /// Why the member is not up. It is `None` before the first probe or attempt has ended.
     pub(super) reason: Option<Reason>,
-    /// Conclusion of the failure detector, if it keeps the member from being up.
-    pub(super) conclusion: Option<Liveness>,
+    /// Result of the failure detector, if it keeps the member from being up.
+    pub(super) death: Option<Liveness>,
     /// Whether the member is up only because it was up before, and its evidence is still awaited.
     pub(super) is_unconfirmed: bool,
     pub(super) contact: Option<Contact>,
@@ -62,18 +62,18 @@ enum Life {
 /// Applies the rules to the evidence about a member.
 pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
     let sources: Vec<_> = evidence.sources.iter().map(|source| decide_source(evidence, source)).collect();
-    let conclusion = conclusion(evidence);
+    let death = death(evidence);
     let of_sources = sources.iter().find_map(|source| source.reason.clone());
-    let (state, reason) = state(evidence, conclusion, of_sources);
+    let (state, reason) = state(evidence, death, of_sources);
     let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
-    let contact = contact(evidence, conclusion);
-    Decision { state, reason, conclusion, is_unconfirmed, contact, sources }
+    let contact = contact(evidence, death);
+    Decision { state, reason, death, is_unconfirmed, contact, sources }
 }
 
 /// Rule 4. The first line that applies decides.
 fn state(
     evidence: &Evidence<'_>,
-    conclusion: Option<Liveness>,
+    death: Option<Liveness>,
     of_sources: Option<Reason>,
 ) -> (MemberState, Option<Reason>) {
     let Evidence { sources, description, probe, previous, .. } = evidence;
@@ -89,10 +89,10 @@ fn state(
         life == Life::Awaited
     };
     let left = || Some(ReasonCode::Left.because("the node left"));
-    match (conclusion, failure) {
+    match (death, failure) {
         _ if is_terminating(evidence) => (MemberState::Leaving, Some(terminating())),
         (Some(_), _) if has_left => (not_up, left()),
-        (Some(conclusion), _) if !probe.answers() => (not_up, conclusion_reason(*probe, conclusion)),
+        (Some(death), _) if !probe.answers() => (not_up, death_reason(*probe, death)),
         _ if life == Life::Unsupported => (not_up, of_sources),
         _ if has_left => (MemberState::Leaving, left()),
         _ if is_awaited && previous.0 != MemberState::Up => (previous.0, previous.1.cloned()),
@@ -100,7 +100,7 @@ fn state(
         _ if description.readiness == Readiness::Leaving => {
             (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
         }
-        (Some(conclusion), _) => (not_up, conclusion_reason(*probe, conclusion)),
+        (Some(death), _) => (not_up, death_reason(*probe, death)),
         _ if has_connector && sources.iter().any(|source| is_connection_up(evidence, source)) => {
             (MemberState::Up, None)
         }
@@ -115,30 +115,30 @@ pub(super) fn terminating() -> Reason {
     ReasonCode::Terminating.because("its source reports that it will end")
 }
 
-/// Rule 9: returns the conclusion of the failure detector, if it applies.
-fn conclusion(evidence: &Evidence<'_>) -> Option<Liveness> {
+/// Rule 9: returns the result of the failure detector, if it applies.
+fn death(evidence: &Evidence<'_>) -> Option<Liveness> {
     match evidence.probe {
         // A connection outlasts a restart of the daemon.
-        Probe::Dead { conclusion: Liveness::Stopped, .. }
+        Probe::Dead { liveness: Liveness::Stopped, .. }
             if evidence.description.readiness != Readiness::Left
                 && evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
         {
             None
         }
-        Probe::Dead { conclusion, .. } => Some(conclusion),
+        Probe::Dead { liveness, .. } => Some(liveness),
         Probe::Alive { is_damped: true } => Some(Liveness::Unreachable),
         _ => None,
     }
 }
 
 /// A damped member has one reason, whether it answers or not. So its flaps cause no events.
-fn conclusion_reason(probe: Probe, conclusion: Liveness) -> Option<Reason> {
+fn death_reason(probe: Probe, death: Liveness) -> Option<Reason> {
     if matches!(probe, Probe::Alive { is_damped: true } | Probe::Dead { is_damped: true, .. }) {
         let reason = "the failure detector could not reach its machine more than once within a minute";
         let help = "check its network; it is up again when it has answered for 10 s";
         return Some(ReasonCode::Unreachable.because(reason).with_help(help));
     }
-    conclusion.reason()
+    death.reason()
 }
 
 /// Returns how far the failure detector, a source and its connection support that the member lives.
@@ -197,7 +197,7 @@ fn is_confirmed(evidence: &Evidence<'_>) -> bool {
     })
 }
 
-fn contact(evidence: &Evidence<'_>, conclusion: Option<Liveness>) -> Option<Contact> {
+fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> {
     let of_source = |source: &Source<'_>| match (source.connection.map(|it| it.reachability), source.claim) {
         _ if connection(evidence, source).is_some() => Some(Contact::Reached),
         (None, Claim::Listed) => None,
@@ -207,7 +207,7 @@ fn contact(evidence: &Evidence<'_>, conclusion: Option<Liveness>) -> Option<Cont
         _ => (dial(evidence, source) != Wanted::Keep).then_some(Contact::Reached),
     };
     let mut of_sources = evidence.sources.iter().filter_map(of_source);
-    match conclusion {
+    match death {
         _ if is_terminating(evidence) || evidence.description.readiness == Readiness::Left => None,
         Some(_) => Some(Contact::Lost),
         None if is_sending(evidence) || of_sources.clone().any(|it| it == Contact::Reached) => {

@@ -77,7 +77,7 @@ pub(super) enum Probe {
     /// The member answers. If it `is_damped`, it was unreachable repeatedly, and is not stable yet.
     Alive { is_damped: bool },
     /// The member has stopped answering. If it `is_damped`, its next answer does not make it up.
-    Dead { conclusion: Liveness, since: Now, is_damped: bool },
+    Dead { liveness: Liveness, since: Now, is_damped: bool },
 }
 
 impl Probe {

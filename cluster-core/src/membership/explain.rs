@@ -32,7 +32,7 @@ impl Membership {
             Probe::Unwatched | Probe::Pending => None,
             Probe::Unanswered | Probe::Lapsed => Some(Liveness::Unanswered),
             Probe::Alive { .. } => Some(Liveness::Alive),
-            Probe::Dead { conclusion, .. } => Some(conclusion),
+            Probe::Dead { liveness, .. } => Some(liveness),
         });
         let damped_until = self.records.get(name).and_then(Record::poll_timeout).map(|at| now.wall_at(at));
         is_known.then(|| Explanation {

@@ -110,7 +110,7 @@ impl Membership {
             evidence: saved_evidence(description, old, decision.state),
         };
         member.evidence.answered = record.is_some_and(Record::has_answered);
-        member.evidence.conclusion = decision.conclusion;
+        member.evidence.liveness = decision.death;
         member.evidence.unreachable_hosts =
             record.map(|it| Arc::clone(&it.unreachable_hosts)).unwrap_or_default();
         let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat());

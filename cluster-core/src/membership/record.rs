@@ -50,7 +50,7 @@ enum LastResult {
     /// It has not answered the first probe after that.
     Lapsed,
     Dead {
-        conclusion: Liveness,
+        liveness: Liveness,
         since: Now,
     },
 }
@@ -59,8 +59,8 @@ impl Record {
     /// Restores the record of a member after a restart of the daemon.
     pub(super) fn restore(saved: &Member, description: Node, now: Now) -> Self {
         let mut codes = saved.topologies.iter().filter_map(|it| it.reason.as_ref().and_then(Reason::code));
-        let last = match saved.evidence.conclusion {
-            Some(conclusion) => LastResult::Dead { conclusion, since: now },
+        let last = match saved.evidence.liveness {
+            Some(liveness) => LastResult::Dead { liveness, since: now },
             None if saved.evidence.answered => LastResult::Answered,
             None => LastResult::None,
         };
@@ -152,14 +152,14 @@ impl Record {
             {
                 self.handle_unanswered();
             }
-            Observation::Dead { conclusion, .. } => {
-                match conclusion {
+            Observation::Dead { liveness, .. } => {
+                match liveness {
                     Liveness::Unreachable if answered => self.damping.handle_loss(now.instant),
                     Liveness::Unreachable => {}
                     _ => self.damping = Damping::default(),
                 }
                 let since = if let LastResult::Dead { since, .. } = self.last { since } else { now };
-                self.last = LastResult::Dead { conclusion, since };
+                self.last = LastResult::Dead { liveness, since };
             }
             Observation::Unanswered => self.handle_unanswered(),
         }
@@ -181,7 +181,7 @@ impl Record {
 
     /// Whether the member has become unreachable at this time or later.
     pub(super) fn is_lost_since(&self, time: Instant) -> bool {
-        matches!(self.last, LastResult::Dead { conclusion: Liveness::Unreachable, since } if since.instant >= time)
+        matches!(self.last, LastResult::Dead { liveness: Liveness::Unreachable, since } if since.instant >= time)
     }
 
     /// Forgets the losses of the member. Returns whether it was damped.
@@ -221,7 +221,7 @@ impl Record {
             LastResult::None | LastResult::Answered => Probe::Pending,
             LastResult::Unanswered => Probe::Unanswered,
             LastResult::Lapsed => Probe::Lapsed,
-            LastResult::Dead { conclusion, since } => Probe::Dead { conclusion, since, is_damped },
+            LastResult::Dead { liveness, since } => Probe::Dead { liveness, since, is_damped },
         }
     }
 

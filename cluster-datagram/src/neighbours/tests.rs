@@ -141,3 +141,11 @@ fn a_header_has_42_bytes() {
     assert_eq!(Header::split(&bytes), Some((header, &[][..])));
     assert_eq!(Header::split(&bytes[1..]), None);
 }
+
+#[test]
+fn a_header_has_the_bytes_of_the_last_release() {
+    let header = Header { index: 1, counter: 2, recipient: 3, challenge: 4, answer: 5, private_port: 6 };
+    let mut bytes = Vec::new();
+    header.encode(&mut bytes);
+    test_support::check_released_bytes("gossip.header", &bytes);
+}

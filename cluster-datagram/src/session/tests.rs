@@ -302,3 +302,26 @@ fn a_handshake_may_have_further_fields() {
     let bytes = state.write_message(&payload, &mut message).unwrap();
     assert_eq!(pair.receive(1, &[&header(INITIATION, 1), &message[..bytes]].concat()), Ok(None));
 }
+
+#[test]
+fn a_session_has_the_bytes_of_the_last_release() {
+    let mut pair = Pair::new();
+    let released = Version { protocol_min: 3, protocol_max: 3, program: Some("0.1.0".to_owned()) };
+    assert!(Version::current().supports(&released));
+    for (daemon, number) in pair.daemons.iter_mut().zip([10, 20]) {
+        (daemon.ephemeral_key, daemon.next_id) = (Some([number; 32]), number.into());
+        daemon.version = released.clone();
+    }
+    for (from, text) in [(0, "request"), (1, "answer")] {
+        pair.send(from, text);
+        assert_eq!(pair.deliver(), [text]);
+    }
+    pair.restart(1);
+    pair.send(0, "lost");
+    pair.deliver();
+    Sessions::mark_as_spare(&mut pair.recorded[4].1);
+    for (index, name) in ["initiation", "response", "request", "answer", "spare", "reset"].iter().enumerate()
+    {
+        test_support::check_released_bytes(&format!("session.{name}"), &pair.recorded[index].1);
+    }
+}

@@ -9,7 +9,7 @@ use cluster_core::{NodeName, PortState};
 
 use super::Detector;
 use crate::{
-    message::{Conclusion, NodeId},
+    message::{NodeId, ProbeResult},
     output::Output,
     peer::{ConnectionAge, Peer},
     probe::{Probe, Purpose},
@@ -46,7 +46,7 @@ impl Detector {
             && let Some(liveness) = peer.handle_port(port)
         {
             let incarnation = peer.incarnation;
-            self.conclude(id, Conclusion { liveness, incarnation }, now);
+            self.declare(id, ProbeResult { liveness, incarnation }, now);
         }
         self.finish(now);
     }
@@ -62,7 +62,7 @@ impl Detector {
     /// Tests the machines that are due in this interval.
     pub(super) fn follow_machines(&mut self, now: Instant) {
         let is_frequent = |peer: &Peer| {
-            let matters = peer.connection != ConnectionAge::None || now < peer.concluded_at + RECENT;
+            let matters = peer.connection != ConnectionAge::None || now < peer.declared_at + RECENT;
             peer.connection == ConnectionAge::New || (peer.daemon_state.is_some() && matters)
         };
         let mut due = Vec::new();

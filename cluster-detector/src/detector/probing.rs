@@ -8,7 +8,7 @@ use cluster_datagram::Endpoint;
 use super::Detector;
 use crate::{
     budget::Priority,
-    message::{Alert, Conclusion, NodeId, Target},
+    message::{Alert, NodeId, ProbeResult, Target},
     output::{Output, SuspicionEvent},
     peer::GRACE_PERIOD,
     peers::{WITNESSES, around},
@@ -18,7 +18,7 @@ use crate::{
 /// Number of peers that are probed with a suspect. The search grows by this factor, so that a failure of many nodes
 /// takes few steps.
 const WIDENING: usize = 4;
-/// Maximum number of ports that are tested in an interval to verify the conclusions of others. Each test occupies a
+/// Maximum number of ports that are tested in an interval to verify the results of others. Each test occupies a
 /// socket, and hundreds of machines can fail together.
 const VERIFIED_PORTS_MAX: u32 = 32;
 
@@ -68,8 +68,8 @@ impl Detector {
         for (_, round, id) in order {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.expire_port();
-            if let Some(conclusion) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
-                self.end_probe(id, conclusion, now);
+            if let Some(result) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
+                self.end_probe(id, result, now);
                 continue;
             }
             // The ack of a distant peer is not late yet.
@@ -87,7 +87,7 @@ impl Detector {
         self.send_broadcasts();
     }
 
-    fn end_probe(&mut self, id: NodeId, conclusion: Conclusion, now: Instant) {
+    fn end_probe(&mut self, id: NodeId, result: ProbeResult, now: Instant) {
         let (Some(probe), Some(peer)) = (self.probes.remove(&id), self.peers.get_mut(id)) else { return };
         if probe.has_port() && !peer.is_alive() {
             peer.route.begin_port_search();
@@ -95,26 +95,26 @@ impl Detector {
         // Without witnesses, the local daemon may be the cause. The subscribers of an observer rely on its alert.
         if peer.is_alive() && probe.is_witnessed() && (!probe.is_reported() || peer.observer == Some(self.id))
         {
-            self.broadcasts.add_alert(Alert { target: id, conclusion });
+            self.broadcasts.add_alert(Alert { target: id, result });
         }
-        if conclusion.liveness.is_dead() && peer.conclusion() != Some(conclusion) {
+        if result.liveness.is_dead() && peer.result() != Some(result) {
             let (name, suspicion) = (peer.name.clone(), probe.suspicion.clone());
             self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Confirmed, suspicion));
             peer.suspicion = Some(Box::new(probe.suspicion));
         }
-        self.conclude(id, conclusion, now);
+        self.declare(id, result, now);
     }
 
     /// Reports a peer that does not answer, if that is a change.
-    pub(super) fn conclude(&mut self, id: NodeId, conclusion: Conclusion, now: Instant) {
-        let change = self.peers.update(id, |peer| peer.conclude(conclusion, now).then(|| peer.name.clone()));
+    pub(super) fn declare(&mut self, id: NodeId, result: ProbeResult, now: Instant) {
+        let change = self.peers.update(id, |peer| peer.declare(result, now).then(|| peer.name.clone()));
         if let Some(name) = change.flatten() {
-            self.report(name, conclusion);
+            self.report(name, result);
         }
     }
 
-    pub(super) fn report(&mut self, name: NodeName, Conclusion { liveness, incarnation }: Conclusion) {
-        let dead = Observation::Dead { conclusion: liveness, incarnation };
+    pub(super) fn report(&mut self, name: NodeName, ProbeResult { liveness, incarnation }: ProbeResult) {
+        let dead = Observation::Dead { liveness, incarnation };
         let observation = if liveness.is_dead() { dead } else { Observation::Unanswered };
         self.outputs.push_back(Output::Observed(name, observation));
     }

@@ -202,7 +202,7 @@ impl Detector {
         let (mut opinions, mut addresses) = (Vec::new(), Vec::new());
         for Target { id, address } in targets {
             let peer = self.peers.get(id);
-            opinions.push(Opinion { target: id, conclusion: peer.and_then(Peer::conclusion) });
+            opinions.push(Opinion { target: id, result: peer.and_then(Peer::result) });
             let may_answer =
                 peer.is_some_and(Peer::is_alive) && !self.probes.get(&id).is_some_and(Probe::verifies_alert);
             if may_answer || address.is_some() {
@@ -221,14 +221,14 @@ impl Detector {
         let rounds = u32::try_from(round_trip.as_micros() / self.round_time().as_micros().max(1));
         self.budget.add_round_trip(round_trip);
         self.last_witness = Some(witness);
-        for Opinion { target, conclusion } in nack.opinions {
-            let news = conclusion.filter(|conclusion| self.peers.applies(target, *conclusion, now));
+        for Opinion { target, result } in nack.opinions {
+            let news = result.filter(|result| self.peers.applies(target, *result, now));
             match (self.probes.get_mut(&target), self.peers.get(witness)) {
                 (Some(probe), Some(witness)) if probe.began <= sent_at => {
                     probe.handle_nack(sent_at, rounds.unwrap_or(u32::MAX));
-                    probe.add_witness(&witness.name, conclusion.map(|it| it.liveness));
-                    if let Some(conclusion) = news {
-                        probe.handle_opinion(conclusion);
+                    probe.add_witness(&witness.name, result.map(|it| it.liveness));
+                    if let Some(result) = news {
+                        probe.handle_opinion(result);
                     }
                 }
                 _ if news.is_some() && self.peers.unwatched().contains(&target) => self.probe(target, now),
@@ -237,17 +237,17 @@ impl Detector {
         }
     }
 
-    fn handle_alert(&mut self, sender: &str, Alert { target, conclusion }: Alert, now: Instant) {
-        if !self.peers.applies(target, conclusion, now) {
+    fn handle_alert(&mut self, sender: &str, Alert { target, result }: Alert, now: Instant) {
+        if !self.peers.applies(target, result, now) {
             return;
         }
         if let Some(probe) = self.probes.get_mut(&target).filter(|probe| probe.purpose != Purpose::Machine) {
-            return probe.handle_alert(sender, conclusion);
+            return probe.handle_alert(sender, result);
         }
         let is_alive = self.peers.alive().contains(&target);
         let mut probe =
             Probe::new(if is_alive { Purpose::Check } else { Purpose::Contact(Priority::Expected) }, now);
-        probe.handle_alert(sender, conclusion);
+        probe.handle_alert(sender, result);
         self.start_probe(target, probe, now);
     }
 }

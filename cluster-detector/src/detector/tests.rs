@@ -6,7 +6,7 @@ use cluster_core::{Liveness, Node};
 use cluster_datagram::Endpoint;
 
 use super::*;
-use crate::message::{Ack, Alert, Conclusion, ITEMS_MAX, Message, Ping, Revision};
+use crate::message::{Ack, Alert, ITEMS_MAX, Message, Ping, ProbeResult, Revision};
 
 fn describe(number: u32) -> Description {
     Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false)
@@ -50,8 +50,8 @@ fn cluster(size: u32) -> (Detector, Instant) {
 #[test]
 fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
     let (mut detector, now) = cluster(500);
-    let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation: None };
-    let alerts = Vec::from_iter((2..500).map(|number| Alert { target: id(number), conclusion }));
+    let result = ProbeResult { liveness: Liveness::Unreachable, incarnation: None };
+    let alerts = Vec::from_iter((2..500).map(|number| Alert { target: id(number), result }));
     for alerts in alerts.chunks(ITEMS_MAX) {
         receive(&mut detector, 1, Body::Alerts(alerts.to_vec()), now);
     }
@@ -87,9 +87,9 @@ fn only_the_ack_of_a_recent_ping_after_the_death_revives_a_node() {
         for is_indirect in [false, true] {
             let (mut detector, began) = cluster(3);
             let at = |milliseconds| began + Duration::from_millis(milliseconds);
-            detector.conclude(
+            detector.declare(
                 id(1),
-                Conclusion { liveness: Liveness::Unreachable, incarnation: None },
+                ProbeResult { liveness: Liveness::Unreachable, incarnation: None },
                 at(1_000),
             );
             let (ack, from) = (ack(&detector, 1, at(sent)), Endpoint::udp(address(1)));
@@ -107,7 +107,7 @@ fn a_machine_that_is_restored_from_a_snapshot_returns_with_its_earlier_descripti
     let mut later = describe(1);
     later.revision.advance();
     receive(&mut detector, 1, Body::Description(later), now);
-    detector.conclude(id(1), Conclusion { liveness: Liveness::Unreachable, incarnation: None }, now);
+    detector.declare(id(1), ProbeResult { liveness: Liveness::Unreachable, incarnation: None }, now);
     let ack = ack(&detector, 1, now);
     receive(&mut detector, 1, Body::Ack(ack), now);
     assert!(detector.is_alive(describe(1).node.name()));

@@ -96,10 +96,10 @@ impl Guard {
         self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
 
-    /// Handles a conclusion of the detector. If another machine has taken the address of a member, its daemon is
+    /// Handles a result of the detector. If another machine has taken the address of a member, its daemon is
     /// `stopped`, and an idle connection would keep it up. A ping ends that connection.
-    pub fn handle_conclusion(&mut self, detector: &Detector, conclusion: Liveness) {
-        if conclusion == Liveness::Stopped {
+    pub fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
+        if liveness == Liveness::Stopped {
             self.waiting.entry(detector.id).or_insert(Request {
                 from: None,
                 poll: self.polls,
@@ -300,7 +300,7 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
 
 /// Whether no daemon has sent anything for so long that a test would end after an outage of the time-out.
 ///
-/// Without witnesses, the detector needs seconds for its conclusions. But a node that is cut off should close before
+/// Without witnesses, the detector needs seconds for its results. But a node that is cut off should close before
 /// the others do: a node that has just started may connect it without the gate. Two nodes cannot hurt a third one.
 fn is_cut_off(detector: &Detector, now: Instant) -> bool {
     let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);

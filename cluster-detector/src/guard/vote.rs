@@ -66,7 +66,7 @@ impl Vote {
         Self { disconnect_after, unreachable: BTreeMap::new(), postponed_until: None, cast: None }
     }
 
-    /// Follows the conclusions of the detector. If the local node `is_cut_off`, its living peers count as
+    /// Follows the results of the detector. If the local node `is_cut_off`, its living peers count as
     /// unreachable too, unless their machines answer.
     pub(super) fn follow(&mut self, detector: &Detector, is_cut_off: bool, now: Instant) {
         let peers = &detector.peers;

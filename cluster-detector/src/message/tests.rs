@@ -34,7 +34,7 @@ fn an_unknown_result_is_no_death_and_does_not_hide_the_next_alert() {
     // [6, {0: [{0: 4, 1: {0: 23}}, {0: 5, 1: {0: 1}}]}]
     let bytes = with_body(&[0x82, 6, 0xa1, 0, 0x82, 0xa2, 0, 4, 1, 0xa1, 0, 23, 0xa2, 0, 5, 1, 0xa1, 0, 1]);
     let Some(Body::Alerts(alerts)) = Message::decode(&bytes).unwrap().body else { panic!("no alerts") };
-    assert_eq!(Vec::from_iter(alerts.iter().map(|it| it.conclusion.liveness.is_dead())), [false, true]);
+    assert_eq!(Vec::from_iter(alerts.iter().map(|it| it.result.liveness.is_dead())), [false, true]);
 }
 
 #[test]
@@ -49,20 +49,63 @@ fn the_largest_messages_fit_in_a_datagram() {
     digest.replace(3, 0, u64::MAX);
     let from = Endpoint::tcp((Ipv6Addr::from(u128::MAX), u16::MAX).into());
     let ack = Ack { ping: Ping { number, relay_to: Some(from) }, description, digest, is_subscribed: true };
-    let conclusion = Conclusion { liveness: Liveness::Unreachable, incarnation };
+    let result = ProbeResult { liveness: Liveness::Unreachable, incarnation };
     let targets = vec![Target { id, address: Some(from.address) }; ITEMS_MAX];
     for body in [
         Body::IndirectAck { ack, from },
-        Body::Alerts(vec![Alert { target: id, conclusion }; ITEMS_MAX]),
+        Body::Alerts(vec![Alert { target: id, result }; ITEMS_MAX]),
         Body::PingRequest(PingRequest { number, targets, transport: from.transport }),
-        Body::Nack(Nack {
-            number,
-            opinions: vec![Opinion { target: id, conclusion: Some(conclusion) }; ITEMS_MAX],
-        }),
+        Body::Nack(Nack { number, opinions: vec![Opinion { target: id, result: Some(result) }; ITEMS_MAX] }),
     ] {
         let message = Message { sender: id, incarnation, revision, body: Some(body) };
         assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
         let bytes = message.encode().len() + Sessions::OVERHEAD_BYTES;
         assert!(bytes <= DATAGRAM_BYTES_MAX, "{bytes}");
+    }
+}
+
+/// The bytes also contain the hashes that all daemons must compute alike: ids, digests and groups.
+#[test]
+fn messages_have_the_bytes_of_the_last_release() {
+    let node =
+        Node::try_new("a@h").unwrap().address("10.0.0.1:80").attribute("zone", "eu").with_incarnation(7);
+    let (sender, id) = (NodeId::of(node.name()), NodeId::of(&"b@h".parse().unwrap()));
+    let (number, revision, incarnation) = (PingNumber(9), Revision { run: 1, number: 2 }, Some(7));
+    let description = Description { revision, observer: Some(id), ..Description::new(node.clone(), true) };
+    let frozen = Description { is_frozen: true, ..Description::new(node, false) };
+    let mut digest = Digest::default();
+    digest.replace(sender.0, frozen.version(), description.version());
+    let from = Endpoint::tcp("[fd00::1]:7950".parse().unwrap());
+    let ping = Ping { number, relay_to: Some(Endpoint::udp("10.0.0.2:7950".parse().unwrap())) };
+    let ack = Ack { ping, description, digest, is_subscribed: true };
+    let alerts = [Liveness::Unreachable, Liveness::Stopped, Liveness::Frozen]
+        .map(|liveness| Alert { target: id, result: ProbeResult { liveness, incarnation } });
+    let targets = vec![Target { id, address: Some(from.address) }];
+    let opinions = vec![Opinion { target: id, result: Some(alerts[0].result) }];
+    let group = Group::of([sender, id].into_iter());
+    let answer =
+        |clearance| Body::Guard(GuardMessage::Answer { poll: 5, summary: Summary { group, clearance } });
+    for (name, body) in [
+        ("ping", Body::Ping(ping)),
+        ("ack", Body::Ack(ack.clone())),
+        ("ping_request", Body::PingRequest(PingRequest { number, targets, transport: Transport::Tcp })),
+        ("nack", Body::Nack(Nack { number, opinions })),
+        ("indirect_ack", Body::IndirectAck { ack, from }),
+        ("description", Body::Description(frozen)),
+        ("alerts", Body::Alerts(alerts.to_vec())),
+        ("unobserved", Body::Unobserved(id)),
+        ("unsubscribe", Body::Unsubscribe),
+        ("dead_peers_request", Body::DeadPeersRequest),
+        ("dead_peers", Body::DeadPeers(vec![id])),
+        ("started", Body::Started(id)),
+        ("guard.request", Body::Guard(GuardMessage::Request { poll: 5, is_vote: true })),
+        ("guard.clear", answer(Clearance::Clear)),
+        ("guard.stale", answer(Clearance::Stale(id))),
+        ("guard.unguarded", answer(Clearance::Unguarded)),
+        ("guard.close", Body::Guard(GuardMessage::Close { group })),
+    ] {
+        let message = Message { sender, incarnation, revision, body: Some(body) };
+        test_support::check_released_bytes(&format!("detector.{name}"), &message.encode());
+        assert_eq!(Message::decode(&message.encode()), Some(message));
     }
 }

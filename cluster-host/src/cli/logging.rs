@@ -3,18 +3,25 @@
 
 use std::{
     fmt,
-    io::{self, IsTerminal as _, Write},
+    io::{self, IsTerminal as _},
     str::FromStr,
 };
 
 use cluster_plugin::connectors::stdio::send;
 use serde_json::json;
-use tracing::{Level, Metadata};
+use tracing::{
+    Event, Level,
+    field::{Field, Visit},
+};
 use tracing_subscriber::{
     Registry,
     filter::{LevelFilter, Targets},
-    fmt::{MakeWriter, layer},
-    layer::{Layer, SubscriberExt as _},
+    fmt::{
+        FormatFields as _,
+        format::{DefaultFields, Writer},
+        layer,
+    },
+    layer::{Context, Layer, SubscriberExt as _},
     util::{SubscriberInitExt as _, TryInitError},
 };
 
@@ -75,47 +82,44 @@ pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitErro
         LogFormat::Json => {
             lines.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed()
         }
-        LogFormat::Stdio => {
-            let lines = layer().without_time().with_level(false).with_target(false).with_ansi(false);
-            lines.with_writer(ParentLog).boxed()
-        }
+        LogFormat::Stdio => ParentLog.boxed(),
     };
     Registry::default().with(lines.with_filter(level.0)).try_init()
 }
 
-/// Sends a line of the log to the parent process.
-pub(super) fn send_log(level: Level, text: &str) {
+/// Sends a line of the log to the parent process, with the node that it is about.
+pub(super) fn send_log(level: Level, text: &str, node: Option<&str>) {
     let level = level.as_str().to_ascii_lowercase();
     // If the parent process has ended, no process needs the line.
-    drop(send(&json!({ "type": "log", "level": level, "text": text.trim_end() })));
+    drop(send(&json!({ "type": "log", "level": level, "text": text.trim_end(), "node": node })));
 }
 
 /// Sends the log to the parent process.
 struct ParentLog;
 
-/// One line of the log.
-struct ParentLogLine(Level);
+/// Value of the field `node` in a line of the log.
+#[derive(Default)]
+struct NodeField(Option<String>);
 
-impl<'a> MakeWriter<'a> for ParentLog {
-    type Writer = ParentLogLine;
-
-    fn make_writer(&'a self) -> ParentLogLine {
-        ParentLogLine(Level::INFO)
-    }
-
-    fn make_writer_for(&'a self, meta: &Metadata<'_>) -> ParentLogLine {
-        ParentLogLine(*meta.level())
+impl Layer<Registry> for ParentLog {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
+        let (mut text, mut node) = (String::new(), NodeField::default());
+        event.record(&mut node);
+        if DefaultFields::new().format_fields(Writer::new(&mut text), event).is_ok() {
+            send_log(*event.metadata().level(), &text, node.0.as_deref());
+        }
     }
 }
 
-impl Write for ParentLogLine {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        send_log(self.0, &String::from_utf8_lossy(line));
-        Ok(line.len())
+impl Visit for NodeField {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "node" {
+            self.0 = Some(format!("{value:?}"));
+        }
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_debug(field, &format_args!("{value}"));
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
         Ok(exit) => exit.into(),
         Err(error) => {
             if args.stdio {
-                logging::send_log(Level::ERROR, &format!("{error:#}"));
+                logging::send_log(Level::ERROR, &format!("{error:#}"), None);
             } else {
                 print_error(&format!("{error:#}"));
             }
@@ -112,7 +112,10 @@ fn prepare(
     };
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
     for warning in config::warnings(&loaded) {
-        warn!(details = %warning, "configuration warning");
+        // Only a parent process can judge whether topologies are missing, because it may run some itself.
+        if !args.stdio || warning.path != "topologies" {
+            warn!(details = %warning, "configuration warning");
+        }
     }
     check_instance(args, &loaded)?;
     let derived =

@@ -6,7 +6,9 @@
 pub(super) mod start;
 
 use std::{
+    collections::BTreeMap,
     io::{self, BufRead as _, Read as _},
+    sync::Once,
     thread,
     time::Duration,
 };
@@ -15,8 +17,8 @@ use anyhow::{Context as _, ensure};
 use cluster_client::{EventMessage, NodeUpdate, Resync};
 use cluster_core::{Delivery, Event, Member, NodeName, Snapshot, Subscription};
 use cluster_plugin::connectors::stdio::{self, OperationResult, send};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::{Map, Value, json};
 use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
@@ -28,6 +30,8 @@ use self::start::{FirstRound, OptionPath};
 use super::explain::explain;
 use crate::{clock, host::HostHandle};
 
+/// Version of the protocol. New keys and messages do not change it, because both sides skip them.
+const PROTOCOL: u32 = 1;
 /// Limit of a line. The first one contains all members.
 const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Time between two checks whether the first round is over. No event reports that a topology has answered.
@@ -39,7 +43,6 @@ const MISSED_KEEP_ALIVES_MAX: u32 = 5;
 
 /// First line of standard input.
 #[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub(super) struct StartMessage {
     /// Configuration with the keys of the configuration file.
     pub(super) config: Value,
@@ -57,6 +60,9 @@ pub(super) struct StartMessage {
     /// Changes of the local node from before a restart of the daemon.
     #[serde(default)]
     pub(super) update: NodeUpdate,
+    /// Keys of a later version.
+    #[serde(flatten)]
+    unknown: BTreeMap<String, IgnoredAny>,
 }
 
 /// Further line of standard input.
@@ -86,6 +92,9 @@ enum Message {
     KeepAlive,
     /// The local node ends, and the other nodes must know.
     Leave,
+    /// A message of a later version.
+    #[serde(other)]
+    Unknown,
 }
 
 /// How the parent process ends the daemon.
@@ -97,12 +106,29 @@ pub(super) enum ParentExit {
     Closed,
 }
 
-/// Reads the first line of standard input.
+/// Reads the first line of standard input, and answers with `hello`.
 pub(super) fn read_start() -> anyhow::Result<StartMessage> {
     stdio::enable();
     let line = read_line().context("cannot read standard input")?;
     ensure!(!line.is_empty(), "standard input was closed before the first line");
-    serde_json::from_str(&line).context("the first line of standard input is invalid")
+    let invalid = "the first line of standard input is invalid";
+    let mut keys: Map<String, Value> = serde_json::from_str(&line).context(invalid)?;
+    let version = env!("CARGO_PKG_VERSION");
+    // Another protocol can have other keys.
+    if let Some(protocols) = keys.remove("protocols") {
+        let protocols: Vec<u32> = serde_json::from_value(protocols).context("protocols").context(invalid)?;
+        ensure!(
+            protocols.contains(&PROTOCOL),
+            "the parent process supports the protocols {protocols:?}, but cluster-host {version} only {PROTOCOL}; \
+             use the cluster-host of the same release as its package"
+        );
+    }
+    let start: StartMessage = serde_json::from_value(keys.into()).context(invalid)?;
+    send(&json!({ "type": "hello", "protocol": PROTOCOL, "version": version }))?;
+    for key in start.unknown.keys() {
+        warn!(key, version, "unknown key of the parent process is ignored");
+    }
+    Ok(start)
 }
 
 /// Reads a line of standard input. It is empty at the end.
@@ -199,6 +225,7 @@ fn handle_messages(
     keep_alives: &watch::Sender<()>,
     mut sent_revision: watch::Receiver<u64>,
 ) -> ParentExit {
+    let unknown_warning = Once::new();
     while let Ok(line) = read_line()
         && !line.is_empty()
     {
@@ -228,6 +255,11 @@ fn handle_messages(
             }
             Ok(Message::KeepAlive) => keep_alives.send_replace(()),
             Ok(Message::Leave) => return ParentExit::Leave,
+            Ok(Message::Unknown) => unknown_warning.call_once(|| {
+                let message: Value = serde_json::from_str(&line).unwrap_or_default();
+                let first = message.get("type").and_then(Value::as_str);
+                warn!(first, "unknown messages of the parent process are ignored");
+            }),
             Err(error) => warn!(%error, "a message of the parent process is invalid"),
         }
     }

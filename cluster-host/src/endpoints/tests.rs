@@ -72,10 +72,10 @@ impl Daemon {
         nodes.split(' ').map(node).fold(self, Self::describe)
     }
 
-    fn lose(&mut self, nodes: &str, conclusion: Liveness) -> &mut Self {
-        let observation = match conclusion {
+    fn lose(&mut self, nodes: &str, liveness: Liveness) -> &mut Self {
+        let observation = match liveness {
             Liveness::Unanswered => Observation::Unanswered,
-            _ => Observation::Dead { conclusion, incarnation: Some(1) },
+            _ => Observation::Dead { liveness, incarnation: Some(1) },
         };
         for node in nodes.split(' ') {
             self.membership.handle_observation(&name(node), observation.clone(), self.now);
@@ -106,15 +106,10 @@ impl Daemon {
 
 #[test]
 fn the_last_lost_instances_stay_for_30_s() {
-    for conclusion in [Unreachable, Frozen] {
-        Daemon::formed(None)
-            .lose("d1 d2", conclusion)
-            .wait(29)
-            .check("d", "1 2 stale")
-            .wait(1)
-            .check("d", "");
+    for liveness in [Unreachable, Frozen] {
+        Daemon::formed(None).lose("d1 d2", liveness).wait(29).check("d", "1 2 stale").wait(1).check("d", "");
         let mut daemon = Daemon::formed(None);
-        daemon.lose("d1", conclusion).check("d", "2").wait(15).lose("d2", conclusion).check("d", "2 stale");
+        daemon.lose("d1", liveness).check("d", "2").wait(15).lose("d2", liveness).check("d", "2 stale");
     }
     Daemon::formed(None).lose("d1 d2", Stopped).check("d", "");
     // These have left while the daemon did not run.

@@ -20,7 +20,9 @@ use crate::io::retry;
 
 const SNAPSHOT: &str = "snapshot";
 const JOURNAL: &str = "journal";
-const DAMAGED: &str = "damaged";
+pub(super) const DAMAGED: &str = "damaged";
+/// Extension of a file in the format of a later version.
+pub(super) const NEWER: &str = "newer";
 /// Extension of a snapshot until it is complete.
 const NEW: &str = "new";
 const LOCK: &str = "lock";
@@ -105,22 +107,22 @@ impl StateDirectory {
         }
     }
 
-    /// Renames a damaged file, so that it can be inspected. Returns its new name.
-    pub(super) fn set_aside(&self, file: &Path) -> PathBuf {
-        let aside = file.with_added_extension(DAMAGED);
+    /// Adds an extension to an unreadable file, so that it can be inspected. Returns its new name.
+    pub(super) fn set_aside(&self, file: &Path, extension: &str) -> PathBuf {
+        let aside = file.with_added_extension(extension);
         if let Err(error) = fs::rename(file, &aside) {
-            warn!(file = %file.display(), err = %error, "cannot rename a damaged file of the state directory");
+            warn!(file = %file.display(), err = %error, "cannot rename a file of the state directory");
         }
-        self.limit_damaged();
+        self.limit_files(extension);
         aside
     }
 
-    fn limit_damaged(&self) {
-        let files = fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path());
-        let is_damaged = |path: &PathBuf| path.extension().is_some_and(|extension| extension == DAMAGED);
+    fn limit_files(&self, extension: &str) {
+        let all = fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path());
         // The names sort by age.
-        let damaged: BTreeSet<PathBuf> = files.filter(is_damaged).collect();
-        for file in damaged.iter().take(damaged.len().saturating_sub(DAMAGED_FILES_MAX)) {
+        let files: BTreeSet<PathBuf> =
+            all.filter(|path| path.extension() == Some(extension.as_ref())).collect();
+        for file in files.iter().take(files.len().saturating_sub(DAMAGED_FILES_MAX)) {
             let _tried_again_later = fs::remove_file(file);
         }
     }

@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use super::record::FORMAT;
-
 /// Why the state directory cannot be used. Its content is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -54,16 +52,6 @@ pub enum StateError {
         found: String,
         /// Value in the configuration.
         configured: String,
-    },
-    /// A newer version of cluster-host has written the file.
-    #[error(
-        "{} has format {format}, but this version of cluster-host reads formats up to {FORMAT}; use the newer version, or delete the content of the directory", path.display()
-    )]
-    NewerFormat {
-        /// The file.
-        path: PathBuf,
-        /// Format of the file.
-        format: u32,
     },
     /// The operating system starts no thread.
     #[error("cannot start the thread that writes the state directory: {0}")]

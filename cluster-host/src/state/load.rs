@@ -36,6 +36,8 @@ pub(super) struct LoadedState {
     /// Greatest number of a generation, 0 in a new directory.
     pub(super) last_generation: u64,
     pub(super) damaged: Vec<DamagedFile>,
+    /// Files in a newer format. If there is one, nothing is restored, because the other files are out of date.
+    pub(super) newer: Vec<PathBuf>,
 }
 
 /// Data to continue an epoch.
@@ -86,6 +88,7 @@ struct StateReader<'a> {
     key: &'a StoreKey,
     interner: Interner,
     damaged: Vec<DamagedFile>,
+    newer: Vec<PathBuf>,
 }
 
 /// Why a file has no readable content.
@@ -94,6 +97,7 @@ enum Unreadable {
     Damaged(String),
     /// The host ended while it wrote the first line.
     Unfinished,
+    NewerFormat,
     Rejected(StateError),
 }
 
@@ -107,15 +111,18 @@ pub(super) fn load(
     let generations = directory.generations().map_err(unusable)?;
     let mut loaded =
         LoadedState { last_generation: generations.last().copied().unwrap_or(0), ..LoadedState::default() };
-    let mut reader = StateReader { directory, key, interner: Interner::default(), damaged: Vec::new() };
+    let mut reader =
+        StateReader { directory, key, interner: Interner::default(), damaged: Vec::new(), newer: Vec::new() };
     let mut earlier = reader.journals(&generations)?;
-    if let Some(mut base) = reader.newest_snapshot(&generations)? {
+    if let Some(mut base) = reader.newest_snapshot(&generations)?
+        && reader.newer.is_empty()
+    {
         let later = earlier.split_off(&base.generation);
         loaded.history =
             reader.replay(&mut base, later).map(|history| history.extend_back(earlier, events_max));
         (loaded.snapshot, loaded.sources) = (base.snapshot, base.sources);
     }
-    loaded.damaged = reader.damaged;
+    (loaded.damaged, loaded.newer) = (reader.damaged, reader.newer);
     Ok(loaded)
 }
 
@@ -192,6 +199,7 @@ impl StateReader<'_> {
             Unreadable::Missing => {}
             Unreadable::Damaged(reason) => self.note_damage(path, &reason),
             Unreadable::Unfinished => self.note_damage(path, "the first line is incomplete"),
+            Unreadable::NewerFormat => self.newer.push(path.to_owned()),
             Unreadable::Rejected(error) => return Err(error),
         }
         Ok(())
@@ -206,7 +214,7 @@ impl StateReader<'_> {
     fn snapshot(&mut self, path: &Path, generation: u64) -> Result<StoredSnapshot, Unreadable> {
         let bytes = read(path)?;
         let mut lines = Lines::new(&bytes);
-        let header = self.header(path, &mut lines, FileKind::Snapshot)?;
+        let header = self.header(&mut lines, FileKind::Snapshot)?;
         let mut snapshot =
             Snapshot { revision: header.revision, is_isolated: header.isolated, ..Snapshot::default() };
         for line in lines.by_ref() {
@@ -228,7 +236,7 @@ impl StateReader<'_> {
     fn journal(&mut self, path: &Path) -> Result<Journal, Unreadable> {
         let bytes = read(path)?;
         let mut lines = Lines::new(&bytes);
-        let header = self.header(path, &mut lines, FileKind::Journal)?;
+        let header = self.header(&mut lines, FileKind::Journal)?;
         let (epoch, after) = (header.epoch, header.revision);
         let mut events: Vec<Event> = Vec::new();
         let mut readable = lines.read;
@@ -253,12 +261,7 @@ impl StateReader<'_> {
     }
 
     /// Reads the first line, and checks that the file belongs to this host.
-    fn header<'b>(
-        &self,
-        path: &Path,
-        lines: &mut Lines<'b>,
-        kind: FileKind,
-    ) -> Result<FileHeader<'b>, Unreadable> {
+    fn header<'b>(&self, lines: &mut Lines<'b>, kind: FileKind) -> Result<FileHeader<'b>, Unreadable> {
         #[derive(serde::Deserialize)]
         struct FormatNumber {
             format: u32,
@@ -271,7 +274,7 @@ impl StateReader<'_> {
         };
         let FormatNumber { format } = serde_json::from_slice(line).map_err(damaged)?;
         if format > FORMAT {
-            return Err(Unreadable::Rejected(StateError::NewerFormat { path: path.to_owned(), format }));
+            return Err(Unreadable::NewerFormat);
         }
         let header: FileHeader<'b> = serde_json::from_slice(line).map_err(damaged)?;
         if header.kind != kind {

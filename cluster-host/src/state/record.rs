@@ -13,7 +13,8 @@ use std::{borrow::Cow, collections::BTreeMap, io::Write as _, time::SystemTime};
 use cluster_core::{Epoch, NodeName, Rfc3339};
 use serde::{Deserialize, Serialize};
 
-/// Format that is written, and newest format that is read. New keys do not change it, any other change does.
+/// Format that is written, and newest format that is read. New keys, values and types of events do not change it.
+/// A release may write a new format only if the previous release reads it.
 pub(super) const FORMAT: u32 = 1;
 
 /// Size of the checksum: eight digits and a space.

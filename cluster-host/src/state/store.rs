@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::{
     Sources, StateError, StateLimits,
-    directory::{FILE_MODE, StateDirectory},
+    directory::{DAMAGED, FILE_MODE, NEWER, StateDirectory},
     load::{self, JournalTail, LoadedState},
     record::{self, FORMAT, FileHeader, FileKind, StoreKey},
 };
@@ -72,16 +72,22 @@ impl RestoredState {
         new_epoch: Epoch,
     ) -> Result<Self, StateError> {
         let directory = StateDirectory::lock(path)?;
-        let LoadedState { snapshot, sources, history, last_generation, damaged } =
+        let LoadedState { snapshot, sources, history, last_generation, damaged, newer } =
             load::load(&directory, &key, limits.retention_events_max)?;
         for file in &damaged {
-            let renamed = directory.set_aside(&file.path);
+            let renamed = directory.set_aside(&file.path, DAMAGED);
             warn!(file = %file.path.display(), err = file.reason, renamed = %renamed.display(), "damaged file in the state directory");
+        }
+        for file in &newer {
+            directory.set_aside(file, NEWER);
         }
         let epoch = history.as_ref().map_or(new_epoch, |history| history.epoch);
         let (members, revision) = (snapshot.members.len(), snapshot.revision);
         if history.is_some() {
             info!(members, revision, %epoch, "state restored");
+        } else if !newer.is_empty() {
+            let help = "if this node drained or had attributes from run time, set them again";
+            warn!(directory = %path.display(), help, "saved state has a newer format; starting without it");
         } else if last_generation > 0 {
             warn!(members, revision, %epoch, "state restored, but later events are lost; starting a new epoch");
         }

@@ -51,6 +51,8 @@ fn a_message_with_an_invalid_known_key_is_rejected() {
     assert!(is_read(&[name]));
     assert!(is_read(&[(&binary(b"x"), &[104, 1, 106]), (&atom("y"), &[97, 1]), name]));
     assert!(is_read(&[leaving, incarnation]));
+    assert!(is_read(&[(&atom("later"), leaving.1), incarnation]), "a message of a later version");
+    assert!(!is_read(&[(&atom("later"), &binary(b"no name")), incarnation]));
     assert!(!is_read(&[]));
     assert!(!is_read(&[name, name]));
     assert!(!is_read(&[name, leaving, incarnation]));

@@ -1,11 +1,11 @@
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{collections::BTreeMap, fs, num::NonZeroU16, path::PathBuf, time::Duration};
 
 use cluster_sdk::Node;
 use expect_test::expect;
 use proptest::prelude::*;
 
 use super::*;
-use crate::message::Heartbeat;
+use crate::message::{Heartbeat, LastHeartbeat, Page, Request};
 
 fn fixtures() -> BTreeMap<String, Vec<u8>> {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/libcluster");
@@ -100,6 +100,38 @@ fn recorded_datagrams_of_libcluster_are_read() {
         gossip/real-secret-utf8: a@127.0.0.1 (11) with "pässwörd"
     "#]]
     .assert_eq(&table);
+}
+
+#[test]
+fn datagrams_have_the_bytes_of_the_last_release() {
+    let node = Node::try_new("a@h").unwrap().address("10.0.0.1:80").attribute("zone", "eu");
+    let node = node.with_incarnation(7).with_leaving().with_not_ready().with_failure("status 500");
+    let (port, interval) = (NonZeroU16::new(45892), Duration::from_secs(5));
+    let heartbeats = vec![LastHeartbeat { from: [10, 0, 0, 1].into(), port, age: interval / 2, interval }];
+    let nodes = [node.clone().with_left()].into_iter().collect();
+    let heartbeat =
+        Heartbeat { node, interval: Some(interval), members: 3, port, monitored: true, newest: Some(9) };
+    // Each of the 42 bytes has another value.
+    let (header, _) = Header::split(&Vec::from_iter(1..=42)).unwrap();
+    for (kind, content) in [
+        ("alive", Content::Heartbeat(heartbeat)),
+        ("leaving", Content::Leave),
+        ("listening", Content::Listening),
+        ("request", Content::Request(Request { to: "b@h".into(), after: "c@h".into() })),
+        ("page", Content::Page(Page { to: "b@h".into(), after: "".into(), nodes, heartbeats, rest: 2 })),
+    ] {
+        let sender = "a@h".parse().unwrap();
+        let message = Message { sender, cluster: Some("shop".into()), incarnation: Some(7), content };
+        for (name, protection, stamp) in [
+            ("plain", gossip(&[]), Stamp::Time(1)),
+            ("encrypted", gossip(&["secret"]), Stamp::Time(1)),
+            ("authenticated", authenticated(&["secret"]), Stamp::Header(header)),
+        ] {
+            let datagram = protection.seal(&message, stamp);
+            test_support::check_released_bytes(&format!("gossip.{name}.{kind}"), &datagram);
+            assert!(reads(&protection, &datagram, &message), "{name} {kind}");
+        }
+    }
 }
 
 fn heartbeat(zone: &str) -> Message<'static> {

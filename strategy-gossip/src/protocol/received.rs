@@ -37,10 +37,12 @@ pub enum Received {
     OverNamesMax,
     /// The datagram is a probe of `cluster-host doctor`.
     Probe,
+    /// The datagram is a message that only a later version has.
+    Unknown,
 }
 
 /// All results, in the order of their numbers.
-pub(crate) const ALL: [Received; 16] = [
+pub(crate) const ALL: [Received; 17] = [
     Received::Accepted,
     Received::Leave,
     Received::Own,
@@ -57,6 +59,7 @@ pub(crate) const ALL: [Received; 16] = [
     Received::OverHostMax,
     Received::OverNamesMax,
     Received::Probe,
+    Received::Unknown,
 ];
 
 impl Received {
@@ -80,6 +83,7 @@ impl Received {
             Self::OverHostMax => "datagrams_over_host_max",
             Self::OverNamesMax => "datagrams_over_names_max",
             Self::Probe => "datagrams_probe",
+            Self::Unknown => "datagrams_unknown",
         }
     }
 

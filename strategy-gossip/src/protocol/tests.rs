@@ -214,7 +214,8 @@ fn invalid_datagrams_change_nothing() {
                 }
             }
             let received = protocol.handle_datagram(start, HOST, &datagram);
-            let expected = [Received::Unreadable, Received::NotAllowed, Received::OtherCluster];
+            let expected =
+                [Received::Unreadable, Received::NotAllowed, Received::OtherCluster, Received::Unknown];
             assert!(expected.contains(&received), "{received:?}: {}", datagram.escape_ascii());
         }
         assert_eq!(protocol.poll_timeout(), timeout);

@@ -84,3 +84,14 @@ fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, SocketAd
     let from = message.address.ok_or(io::ErrorKind::InvalidData)?;
     Ok((message.bytes, from.into(), is_unicast))
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_header_has_the_bytes_of_the_last_release() {
+        let mut datagram = *b"lc-rs>1234\x0a\0\0\x07\x01\x02x";
+        test_support::check_released_bytes("gossip.relayed", &datagram);
+        let unwrapped = super::unwrap(&mut datagram, "127.0.0.1:1".parse().unwrap());
+        assert_eq!((unwrapped, datagram[0]), ((1, "10.0.0.7:258".parse().unwrap()), b'x'));
+    }
+}

@@ -226,3 +226,49 @@ fn a_check_leaves_out_optional_options_that_cause_errors() {
     assert!(log.contains("ignored option=topologies.t.debug") && !log.contains("t.connect"), "{log}");
     assert!(parent.daemon.wait().success());
 }
+
+/// In the recording, `>` begins a line of the parent process, and `<` has keys of a line of the daemon.
+#[test]
+fn a_parent_process_of_the_last_release_works() {
+    let recording = test_support::read_released("stdio.txt");
+    let mut lines = recording.lines().map(|line| {
+        let (direction, message) = line.split_once(' ').unwrap();
+        (direction, serde_json::from_str::<Value>(message).unwrap())
+    });
+    let plugins = Plugins::with(&[FAULTY]);
+    let mut parent = Parent::start(&plugins, &lines.next().unwrap().1);
+    let mut request = Value::Null;
+    for (direction, mut message) in lines {
+        if direction == "<" {
+            request = parent.next(message["type"].as_str().unwrap());
+            for (key, value) in message.as_object().unwrap() {
+                assert_eq!(request.get(key), Some(value), "{key} in {request}");
+            }
+        } else {
+            if let Some(id) = message.get_mut("id") {
+                *id = request["id"].clone();
+            }
+            parent.send(&message);
+        }
+    }
+    assert!(parent.daemon.wait().success());
+    let log = parent.daemon.log();
+    assert!(!log.contains("parent process"), "{log}");
+}
+
+#[test]
+fn a_parent_process_of_a_later_release_needs_a_common_protocol() {
+    let (plugins, mut first) = (Plugins::with(&[FAULTY]), start_message(&json!([])));
+    (first["protocols"], first["later"]) = (json!([1, 2]), json!(true));
+    let mut parent = Parent::start(&plugins, &first);
+    assert_eq!(parent.next("hello")["protocol"], 1);
+    for kind in ["later", "later", "ping"] {
+        parent.send(&json!({ "type": kind }));
+    }
+    parent.next("pong");
+    assert_eq!(parent.daemon.log().matches("later").count(), 2, "one warning for the key, one for messages");
+
+    let mut parent = Parent::start(&plugins, &json!({ "protocols": [2, 3] }));
+    assert!(parent.next("log")["text"].as_str().unwrap().contains("supports the protocols [2, 3], but"));
+    assert!(!parent.daemon.wait().success());
+}

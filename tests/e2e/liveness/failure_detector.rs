@@ -51,7 +51,7 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
         hosts[2].kill();
         wait_state(&hosts[..2], &nodes[2], "down", "unreachable");
 
-        // The conclusion survives a restart of an observer.
+        // The result survives a restart of an observer.
         hosts[0].kill();
         hosts[0].restart_with_state();
         wait_liveness(&hosts[..1], &nodes[2], "unreachable");

@@ -561,7 +561,7 @@ impl Detectors {
                 }
                 Output::Observed(name, observation) if self.is_formed => {
                     let Simulated { detector, guard, .. } = &mut self.nodes[node];
-                    guard.iter_mut().for_each(|it| it.handle_conclusion(detector, observation.liveness()));
+                    guard.iter_mut().for_each(|it| it.handle_liveness(detector, observation.liveness()));
                     let subject = name.host().parse().unwrap_or_default();
                     // As in a daemon, a dead member is not expected to answer.
                     if observation.liveness().is_dead() {

@@ -16,11 +16,11 @@ const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-fn conclusions(cluster: &Detectors) -> Vec<(usize, Liveness)> {
+fn deaths(cluster: &Detectors) -> Vec<(usize, Liveness)> {
     let dead = cluster.findings.iter().filter(|finding| finding.liveness.is_dead());
-    let mut conclusions: Vec<_> = dead.map(|finding| (finding.subject, finding.liveness)).collect();
-    conclusions.dedup();
-    conclusions
+    let mut deaths: Vec<_> = dead.map(|finding| (finding.subject, finding.liveness)).collect();
+    deaths.dedup();
+    deaths
 }
 
 fn clusters(sizes: &[usize]) -> impl Iterator<Item = Detectors> {
@@ -40,7 +40,7 @@ fn all_nodes_report_a_death_with_its_kind_and_the_return() {
             cluster.run_for(ms(5_000));
             cluster.set(1, Machine::Running);
             cluster.run_until(ms(100), Detectors::agrees);
-            assert_eq!(conclusions(&cluster), [(1, liveness)]);
+            assert_eq!(deaths(&cluster), [(1, liveness)]);
         }
     }
 }
@@ -55,7 +55,7 @@ fn each_node_sends_four_datagrams_per_second_at_rest() {
 }
 
 #[test]
-fn loss_of_30_percent_causes_no_conclusion() {
+fn loss_of_30_percent_causes_no_false_positive() {
     for mut cluster in clusters(&[2, 3, 10]) {
         cluster.loss = 0.3;
         cluster.run_for(ms(300_000));
@@ -64,7 +64,7 @@ fn loss_of_30_percent_causes_no_conclusion() {
 }
 
 #[test]
-fn a_broken_link_causes_no_conclusion() {
+fn a_broken_link_causes_no_false_positive() {
     // In a ring of three, all nodes are neighbours.
     for mut cluster in clusters(&[3]) {
         cluster.blocked.extend([(0, 1), (1, 0)]);
@@ -74,7 +74,7 @@ fn a_broken_link_causes_no_conclusion() {
 }
 
 #[test]
-fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_conclusion() {
+fn a_pause_of_three_seconds_and_an_outage_of_half_a_second_cause_no_false_positive() {
     for mut cluster in clusters(&[2, 10]) {
         // The waits move the faults through the interval of the pings.
         for _ in 0..10 {
@@ -100,7 +100,7 @@ fn an_outage_of_three_seconds_is_reported_unless_the_timeout_is_longer() {
         cluster.blocked.clear();
         cluster.run_until(ms(1_000), Detectors::agrees);
         cluster.run_for(ms(10_000));
-        assert_eq!(conclusions(&cluster), expected, "the node that was cut off accuses no other");
+        assert_eq!(deaths(&cluster), expected, "the node that was cut off accuses no other");
     }
 }
 
@@ -111,7 +111,7 @@ fn an_observer_that_was_frozen_for_a_minute_accuses_no_node() {
         cluster.run_for(ms(60_000));
         cluster.set(0, Machine::Running);
         cluster.run_for(ms(10_000));
-        assert_eq!((conclusions(&cluster), cluster.agrees()), (vec![(0, Liveness::Frozen)], true));
+        assert_eq!((deaths(&cluster), cluster.agrees()), (vec![(0, Liveness::Frozen)], true));
     }
 }
 
@@ -122,7 +122,7 @@ fn a_daemon_next_to_a_checked_application_has_time_to_restart() {
         cluster.run_for(ms(1_000));
         cluster.set(0, Machine::Killed);
         cluster.run_for(ms(4_000));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
         cluster.run_until(DETECTION_MAX, Detectors::agrees);
     }
 }
@@ -177,7 +177,7 @@ fn the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
 
 /// The other side still has the node as unreachable, and reports this as a witness.
 #[test]
-fn a_pause_at_the_end_of_a_partition_causes_no_conclusion() {
+fn a_pause_at_the_end_of_a_partition_causes_no_false_positive() {
     for mut cluster in clusters(&[6]) {
         cluster.cut_off(0..3);
         cluster.run_for(ms(10_000));
@@ -185,7 +185,7 @@ fn a_pause_at_the_end_of_a_partition_causes_no_conclusion() {
         cluster.set(0, Machine::Frozen);
         cluster.blocked.clear();
         cluster.run_for(ms(3_000));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
     }
 }
 
@@ -214,7 +214,7 @@ fn a_node_that_reaches_a_machine_does_not_report_it_as_unreachable() {
             cluster.set(0, machine);
             cluster.run_until(GRACE_MAX + DETECTION_MAX, Detectors::agrees);
             cluster.findings.retain(|finding| finding.observer != other);
-            assert_eq!(conclusions(&cluster), [(0, liveness)]);
+            assert_eq!(deaths(&cluster), [(0, liveness)]);
         }
     }
 }
@@ -232,7 +232,7 @@ fn a_daemon_that_restarts_without_udp_waits_for_the_witnesses_of_a_broken_link()
 }
 
 #[test]
-fn a_lost_conclusion_and_a_lost_description_are_repaired() {
+fn a_lost_alert_and_a_lost_description_are_repaired() {
     for seed in SEEDS {
         let mut cluster = Detectors::new(seed, 50);
         let deafen =
@@ -257,7 +257,7 @@ fn a_lost_conclusion_and_a_lost_description_are_repaired() {
 
 #[test]
 #[ignore = "make sim"]
-fn sim_several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
+fn sim_several_lost_alerts_are_repaired_in_a_time_that_does_not_grow_with_the_cluster() {
     for mut cluster in clusters(&[100]) {
         (0..4).for_each(|node| cluster.set(node, Machine::Off));
         cluster.run_for(ms(800));
@@ -266,7 +266,7 @@ fn sim_several_lost_conclusions_are_repaired_in_a_time_that_does_not_grow_with_t
         cluster.blocked.clear();
         assert!((0..4).filter(|node| cluster.sees(7, *node)).count() > 1);
         cluster.run_until(ms(3_000), Detectors::agrees);
-        assert!(conclusions(&cluster).iter().all(|(node, _)| *node < 4));
+        assert!(deaths(&cluster).iter().all(|(node, _)| *node < 4));
     }
 }
 
@@ -300,7 +300,7 @@ fn sim_no_node_flaps_if_only_one_witness_reaches_both_sides() {
         cluster.run_for(ms(30_000));
         cluster.findings.clear();
         cluster.run_for(ms(30_000));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
     }
 }
 
@@ -315,14 +315,14 @@ fn a_frozen_node_that_has_answered_again_has_a_new_grace_period() {
         cluster.findings.clear();
         cluster.set(0, Machine::Frozen);
         cluster.run_for(ms(3_000));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
         cluster.run_until(ms(2_500), Detectors::agrees);
     }
 }
 
 /// The alerts of the other side arrive just after the end of the partition.
 #[test]
-fn a_short_partition_of_a_slow_network_causes_no_conclusion_within_a_side() {
+fn a_short_partition_of_a_slow_network_causes_no_false_positive_within_a_side() {
     for mut cluster in (0..60).map(|seed| Detectors::new(seed, 12)) {
         cluster.delay = (ms(100), ms(200));
         cluster.run_for(ms(2_000));
@@ -352,7 +352,7 @@ fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
 }
 
 #[test]
-fn round_trips_of_200_ms_cause_no_conclusion_and_delay_one_by_a_few_trips() {
+fn round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few_trips() {
     for mut cluster in clusters(&[2, 10]) {
         (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
         cluster.run_for(ms(120_000));
@@ -409,9 +409,9 @@ fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_
         cluster.run_for(ms(10_000));
         cluster.findings.clear();
         cluster.blocked.clear();
-        cluster.run_until(ms(3_000), |cluster| !conclusions(cluster).is_empty());
+        cluster.run_until(ms(3_000), |cluster| !deaths(cluster).is_empty());
         cluster.run_for(ms(10_000));
-        assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+        assert_eq!(deaths(&cluster), [(0, Liveness::Unreachable)]);
     }
 }
 
@@ -430,7 +430,7 @@ fn the_death_of_an_earlier_start_does_not_hide_that_of_a_start_that_answered_onl
         cluster.blocked.clear();
         cluster.run_until(ms(3_000), |cluster| cluster.findings.iter().any(|it| it.subject == 0));
         cluster.run_for(ms(10_000));
-        assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+        assert_eq!(deaths(&cluster), [(0, Liveness::Unreachable)]);
         assert_eq!(cluster.findings.iter().filter(|it| it.subject == 0).count(), 1);
     }
 }
@@ -445,7 +445,7 @@ fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
         let pairs = (0..size).flat_map(|from| (0..size).map(move |to| (from, to)));
         cluster.without_udp.extend(pairs.filter(|(from, to)| is_blocked(*from, *to)));
         cluster.run_for(ms(60_000));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
         assert!((0..size).any(|node| !cluster.only_tcp(node).is_empty()));
 
         cluster.set(1, Machine::Off);
@@ -467,7 +467,7 @@ fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
 }
 
 #[test]
-fn pauses_of_three_seconds_at_30_percent_loss_cause_no_conclusion() {
+fn pauses_of_three_seconds_at_30_percent_loss_cause_no_false_positive() {
     let mut cluster = Detectors::new(1, 10);
     cluster.loss = 0.3;
     for node in (0..10).cycle().take(200) {
@@ -476,7 +476,7 @@ fn pauses_of_three_seconds_at_30_percent_loss_cause_no_conclusion() {
         cluster.set(node, Machine::Running);
         cluster.run_for(ms(2_300));
     }
-    assert_eq!(conclusions(&cluster), []);
+    assert_eq!(deaths(&cluster), []);
 }
 
 #[test]
@@ -504,7 +504,7 @@ fn a_lost_description_is_repaired_although_the_link_to_the_predecessor_is_broken
         cluster.blocked.remove(&(3, 0));
         cluster.run_for(ms(5_000));
         assert!(cluster.findings.iter().any(|finding| (finding.observer, finding.subject) == (0, 3)));
-        assert_eq!(conclusions(&cluster), []);
+        assert_eq!(deaths(&cluster), []);
     }
 }
 
@@ -530,7 +530,7 @@ fn check_absent_members(count: usize) {
     cluster.set(0, Machine::Running);
     cluster.run_until(ms(100), Detectors::agrees);
     cluster.run_for(ms(120_000));
-    assert_eq!(conclusions(&cluster), [(0, Liveness::Unreachable)]);
+    assert_eq!(deaths(&cluster), [(0, Liveness::Unreachable)]);
     let unanswered = cluster.findings.iter().filter(|finding| finding.liveness == Liveness::Unanswered);
     assert_eq!(unanswered.filter(|finding| finding.observer != 0).count(), 4 * count);
     cluster.sent = 0;
@@ -569,7 +569,7 @@ fn sim_large_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
                     .run_until(DETECTION_MAX, |cluster| cluster.findings.len() + dead + 1 == size as usize),
             );
         }
-        // The nodes repeat their conclusions for a moment.
+        // The nodes repeat their results for a moment.
         cluster.run_for(ms(2_000));
         let per_death = per_node(&mut cluster) / 5.0;
         (cluster.loss, cluster.findings) = (0.3, Vec::new());

@@ -14,7 +14,7 @@ const DEAD: usize = 1;
 /// Time for one datagram with 5 % of a core, as measured on a Xeon with 2 GHz.
 const DATAGRAM_TIME: Duration = Duration::from_micros(700);
 
-/// Checks that a later death is the only conclusion after an event, and that the slow daemon catches up.
+/// Checks that a later death is the only result after an event, and that the slow daemon catches up.
 fn check_after(event: impl Fn(&mut Detectors)) {
     for seed in 0..2 {
         let mut cluster = Detectors::new(seed, NODES);

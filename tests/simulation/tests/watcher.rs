@@ -55,7 +55,7 @@ fn sim_a_watcher_receives_a_new_description_immediately_also_after_an_hour() {
 }
 
 #[test]
-fn loss_a_pause_and_a_broken_link_cause_no_conclusion_at_a_watcher() {
+fn loss_a_pause_and_a_broken_link_cause_no_false_positive_at_a_watcher() {
     for mut cluster in clusters(5, |_, _| true) {
         cluster.set(2, Machine::Frozen);
         cluster.run_for(ms(3_000));

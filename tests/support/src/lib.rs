@@ -14,6 +14,7 @@ pub mod http;
 mod port;
 mod process;
 mod random;
+mod released;
 pub mod server;
 mod slope;
 mod wait;
@@ -23,6 +24,7 @@ pub use self::{
     port::free_port,
     process::{Process, tied},
     random::random,
+    released::{check_released_bytes, read_released, released_path},
     slope::slope,
     wait::{DEADLINE, now, pause, wait_for, wait_until},
 };

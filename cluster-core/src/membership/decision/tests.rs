@@ -82,7 +82,7 @@ fn check_up(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) -> Outc
     rule("4: the check passes", is_up, statements().all(|it| it.failure.is_none()))?;
     rule("4: it does not leave", is_up, statements().all(|it| it.readiness < Readiness::Leaving))?;
     let is_judged = match evidence.probe {
-        Probe::Dead { conclusion: Liveness::Stopped, .. } => !facts.is_connected && !is_restored(evidence),
+        Probe::Dead { liveness: Liveness::Stopped, .. } => !facts.is_connected && !is_restored(evidence),
         Probe::Dead { .. } => true,
         probe => probe == Probe::Alive { is_damped: true },
     };
@@ -260,7 +260,7 @@ impl Values {
 
     fn evidence<'a>(&'a self, sources: &[Source<'a>]) -> Vec<Evidence<'a>> {
         let since = self.start.later(Duration::from_secs(120));
-        let dead = |conclusion, is_damped| Probe::Dead { conclusion, since, is_damped };
+        let dead = |liveness, is_damped| Probe::Dead { liveness, since, is_damped };
         let probes = [
             Probe::Pending,
             Probe::Unanswered,

@@ -358,7 +358,7 @@ fn a_restart_that_two_sources_report_has_one_pair_of_events() {
     for (was_dead, is_detector_first) in [(true, true), (true, false), (false, true), (false, false)] {
         let mut cluster = Scenario::with_detector(Connect::None, true, "a/1");
         if was_dead {
-            cluster.conclude("a/1", Liveness::Stopped);
+            cluster.declare("a/1", Liveness::Stopped);
         }
         if is_detector_first {
             cluster.answer_probes("a/2");

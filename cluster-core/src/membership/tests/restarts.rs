@@ -47,7 +47,7 @@ proptest! {
                 match &step {
                     Step::List(list) => daemon.list(list),
                     Step::Answer(description) => daemon.answer_probes(description),
-                    Step::Stop => daemon.conclude("a/1", Liveness::Stopped),
+                    Step::Stop => daemon.declare("a/1", Liveness::Stopped),
                     Step::Restart if restarts => daemon.restart(),
                     Step::Restart => {}
                 }

@@ -295,10 +295,10 @@ impl Scenario {
     }
 
     /// The failure detector reports that these starts of nodes do not answer.
-    pub(super) fn conclude(&mut self, nodes: &str, conclusion: Liveness) {
+    pub(super) fn declare(&mut self, nodes: &str, liveness: Liveness) {
         for node in nodes.split_whitespace().map(node) {
-            let dead = Observation::Dead { conclusion, incarnation: node.incarnation() };
-            let observation = if conclusion.is_dead() { dead } else { Observation::Unanswered };
+            let dead = Observation::Dead { liveness, incarnation: node.incarnation() };
+            let observation = if liveness.is_dead() { dead } else { Observation::Unanswered };
             self.membership.handle_observation(node.name(), observation, self.now());
         }
         self.follow();

@@ -673,7 +673,7 @@ fn the_table_is_complete() {
 fn a_machine_loses_power() {
     for connect in [NONE, Tcp, Beam] {
         let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
-        cluster.conclude("a/1", Unreachable);
+        cluster.declare("a/1", Unreachable);
         cluster.wait(60);
         cluster.check("a:down b");
         let connections = cluster.membership.snapshot().members["a@h"].topologies.clone();
@@ -683,7 +683,7 @@ fn a_machine_loses_power() {
         );
         cluster.restart();
         cluster.list("a b");
-        cluster.conclude("a", Unanswered);
+        cluster.declare("a", Unanswered);
         cluster.answer_probes("b/1");
         cluster.wait(1);
         cluster.check("a:down b");
@@ -698,7 +698,7 @@ fn a_machine_loses_power() {
 fn only_the_daemon_of_a_node_is_killed() {
     for (connect, expected) in [(NONE, "a:down"), (Tcp, "a"), (Beam, "a")] {
         let mut cluster = Scenario::with_detector(connect, false, "a/1");
-        cluster.conclude("a/1", Stopped);
+        cluster.declare("a/1", Stopped);
         cluster.check(expected);
         if connect == Beam {
             // The new daemon answers before it has attached to its node.
@@ -713,7 +713,7 @@ fn only_the_daemon_of_a_node_is_killed() {
 fn a_node_returns_without_a_daemon() {
     let mut cluster = Scenario::with_detector(Beam, false, "a/1");
     cluster.answer_probes("a/1$");
-    cluster.conclude("a/1", Stopped);
+    cluster.declare("a/1", Stopped);
     cluster.check("a:down");
     cluster.crash("a");
     cluster.accept("a");
@@ -788,7 +788,7 @@ fn heartbeats_stop_and_the_node_still_answers() {
 
         // The hour starts when the answers end.
         cluster.crash("c");
-        cluster.conclude("c/1", Unreachable);
+        cluster.declare("c/1", Unreachable);
         cluster.wait(3_599);
         cluster.check("a b c:down");
         cluster.wait(1);
@@ -804,14 +804,14 @@ fn a_listed_node_has_never_run() {
     let mut cluster = Scenario::with_detector(NONE, false, "a");
     cluster.list("a b");
     cluster.check("a b:discovered");
-    cluster.conclude("b", Unanswered);
+    cluster.declare("b", Unanswered);
     cluster.wait(7_200);
     cluster.check("a b:discovered");
     assert_eq!(cluster.code("b"), Some(ReasonCode::Unanswered));
     cluster.events.clear();
     cluster.restart();
     cluster.list("a b");
-    cluster.conclude("b", Unanswered);
+    cluster.declare("b", Unanswered);
     assert_eq!(cluster.count(EventKind::NodeUpdated, "b"), 0);
     cluster.use_detector(false);
     cluster.check("a b");
@@ -825,7 +825,7 @@ fn a_reload_turns_the_failure_detector_off() {
     let rare = ["a/1", "b/1", "c/1", "d/1"].map(|name| node(name).with_ttl(TTL * 50));
     cluster.report(Report::Reset(View::partial(rare).with_ttl(TTL)));
     cluster.wait(TTL.as_secs() * 2);
-    cluster.conclude("b/1 d/1", Unreachable);
+    cluster.declare("b/1 d/1", Unreachable);
     cluster.use_detector(false);
     cluster.wait(10);
     cluster.check("a b:down c d:down");
@@ -845,7 +845,7 @@ fn a_reload_turns_the_failure_detector_off_during_an_outage_of_a_registry() {
         cluster.report(Report::Reset(View::partial(entries()).with_ttl(TTL)));
         cluster.report(Report::Reset(View::partial([])));
         cluster.fail("the store does not respond");
-        cluster.conclude("b/1 c/1", Unreachable);
+        cluster.declare("b/1 c/1", Unreachable);
         if restarts_strategy {
             cluster.restart_strategy();
             cluster.report(Report::Reset(View::partial([])));
@@ -870,7 +870,7 @@ fn a_reload_turns_the_failure_detector_off_while_a_registry_still_lists_a_dead_m
     let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
     cluster.beat("");
     cluster.report(registry("a/1 b/1 c/1"));
-    cluster.conclude("a/1 b/1 c/1", Unreachable);
+    cluster.declare("a/1 b/1 c/1", Unreachable);
     cluster.wait(2);
     cluster.use_detector(false);
     cluster.wait(TTL.as_secs() - 1);
@@ -887,7 +887,7 @@ fn a_daemon_restarts_without_the_failure_detector_while_a_registry_still_lists_a
         let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1 c/1");
         cluster.beat("");
         cluster.report(registry("a/1 b/1 c/1"));
-        cluster.conclude("a/1 b/1 c/1", Unreachable);
+        cluster.declare("a/1 b/1 c/1", Unreachable);
         // The nodes still reach the registry for a while.
         for _ in 0..2 * TTL.as_secs() {
             cluster.wait(1);
@@ -914,7 +914,7 @@ fn all_machines_lose_power_and_one_returns() {
         assert_eq!(cluster.membership.snapshot().confirmed_up().count(), 1, "only the local node counts");
         cluster.answer_probes("b/1");
         cluster.report_connection("b", Ok(()));
-        cluster.conclude("a", Unanswered);
+        cluster.declare("a", Unanswered);
         cluster.check("a:down b");
         assert_eq!(cluster.code("a"), Some(ReasonCode::Unanswered));
         assert_eq!(cluster.membership.snapshot().confirmed_up().count(), 2);
@@ -923,9 +923,9 @@ fn all_machines_lose_power_and_one_returns() {
     // A node with libcluster has never answered, so it has until its heartbeat time-out.
     let mut cluster = Scenario::with_heartbeats(NONE, "a");
     cluster.use_detector(true);
-    cluster.conclude("a", Unanswered);
+    cluster.declare("a", Unanswered);
     cluster.restart();
-    cluster.conclude("a", Unanswered);
+    cluster.declare("a", Unanswered);
     cluster.listen();
     cluster.wait(60);
     cluster.check_no_events();
@@ -946,7 +946,7 @@ fn the_strategy_of_a_topology_is_replaced() {
 
     for (before, after) in [(false, true), (true, false), (true, true), (false, false)] {
         let mut cluster = Scenario::with_detector(NONE, before, "a/1 b/1");
-        cluster.conclude("a/1", Frozen);
+        cluster.declare("a/1", Frozen);
         cluster.replace_strategy(after);
         if after {
             cluster.listen();
@@ -985,7 +985,7 @@ fn two_starts_of_one_name_overlap() {
     cluster.beat("a/2");
     cluster.events.clear();
     cluster.answer_probes("a/1$");
-    cluster.conclude("a/1", Stopped);
+    cluster.declare("a/1", Stopped);
     cluster.check_no_events();
 
     // The heartbeats of the later start are lost.
@@ -996,7 +996,7 @@ fn two_starts_of_one_name_overlap() {
     cluster.beat("");
     cluster.leave("a/1");
     cluster.check_no_events();
-    cluster.conclude("a/2", Unreachable);
+    cluster.declare("a/2", Unreachable);
     cluster.check("a:down");
 
     // After a restart of the daemon, the earlier start is the first to send a heartbeat.
@@ -1022,9 +1022,9 @@ fn the_daemon_is_cut_off() {
     for (connect, has_heartbeats) in [(NONE, false), (NONE, true), (Beam, false), (Tcp, true)] {
         let mut cluster = Scenario::with_detector(connect, has_heartbeats, "a/1 b/1");
         cluster.beat("");
-        cluster.conclude("a/1", Unreachable);
+        cluster.declare("a/1", Unreachable);
         assert!(!is_isolated(&cluster));
-        cluster.conclude("b/1", Unreachable);
+        cluster.declare("b/1", Unreachable);
         assert!(is_isolated(&cluster) && cluster.events.last().unwrap().is_isolated);
         cluster.crash("a b");
         cluster.restart();
@@ -1034,7 +1034,7 @@ fn the_daemon_is_cut_off() {
 
         // The last peer leaves.
         cluster.answer_probes("b/1$");
-        cluster.conclude("b/1", Stopped);
+        cluster.declare("b/1", Stopped);
         assert!(!is_isolated(&cluster));
         cluster.restart();
         assert!(!is_isolated(&cluster));
@@ -1065,7 +1065,7 @@ fn the_daemon_restarts_and_first_receives_the_list_of_a_seed() {
     cluster.check("a b");
     assert_eq!(cluster.membership.snapshot().unconfirmed.len(), 2);
     cluster.answer_probes("a/1");
-    cluster.conclude("b/1", Unanswered);
+    cluster.declare("b/1", Unanswered);
     cluster.check("a b:down");
 }
 
@@ -1073,8 +1073,8 @@ fn the_daemon_restarts_and_first_receives_the_list_of_a_seed() {
 fn the_daemon_is_cut_off_twice_within_a_minute() {
     let mut cluster = Scenario::with_detector(NONE, false, "a/1 b/1");
     for _outage in 0..2 {
-        cluster.conclude("a/1", Unreachable);
-        cluster.conclude("b/1", Unreachable);
+        cluster.declare("a/1", Unreachable);
+        cluster.declare("b/1", Unreachable);
         cluster.wait(5);
         cluster.answer_probes("a/1 b/1");
         cluster.check("a b");
@@ -1087,7 +1087,7 @@ fn a_node_is_cut_off_for_2_s_in_each_5_s() {
     let mut cluster = Scenario::with_detector(NONE, false, "a/1");
     let mut states = String::new();
     for _outage in 0..8 {
-        cluster.conclude("a/1", Unreachable);
+        cluster.declare("a/1", Unreachable);
         cluster.check("a:down");
         assert_eq!(cluster.code("a"), Some(ReasonCode::Unreachable));
         cluster.wait(1);
@@ -1102,21 +1102,21 @@ fn a_node_is_cut_off_for_2_s_in_each_5_s() {
     cluster.check("a");
 
     // It is stable after 10 s, and a restart ends the damping immediately.
-    cluster.conclude("a/1", Unreachable);
+    cluster.declare("a/1", Unreachable);
     cluster.answer_probes("a/1");
     cluster.wait_ms(9_900);
     cluster.check("a:down");
     cluster.wait_ms(100);
     cluster.check("a");
     for start in ["a/2", "a/3"] {
-        cluster.conclude("a", Unreachable);
+        cluster.declare("a", Unreachable);
         cluster.answer_probes(start);
         cluster.check("a");
     }
 
-    // Other conclusions are not damped.
-    for conclusion in [Stopped, Stopped, Frozen, Frozen] {
-        cluster.conclude("a/3", conclusion);
+    // Other results are not damped.
+    for liveness in [Stopped, Stopped, Frozen, Frozen] {
+        cluster.declare("a/3", liveness);
         cluster.answer_probes("a/3");
         cluster.check("a");
     }

@@ -466,7 +466,7 @@ impl World {
             }
             EventKind::NodeDown => {}
             EventKind::NodeLeft => assert!(event.member.is_none()),
-            EventKind::TopologyChanged => panic!("topology_changed with a node"),
+            EventKind::TopologyChanged | EventKind::Other => panic!("{} with a node", event.kind),
         }
         match &event.member {
             Some(member) => self.replayed.insert(node.clone(), Arc::clone(member)),

@@ -400,7 +400,7 @@ impl FailureDetector {
                 }
                 Output::Observed(name, observation) => {
                     if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
-                        runtime.guard.handle_conclusion(detector, observation.liveness());
+                        runtime.guard.handle_liveness(detector, observation.liveness());
                     }
                     if let Observation::Alive(_) = observation
                         && let Some(address) = self.detector.as_ref().and_then(|it| it.address(&name))

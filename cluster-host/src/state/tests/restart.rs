@@ -117,17 +117,6 @@ fn rejects_a_directory_with_one_line_that_contains_the_fix() {
         expect!["other users can write to the state directory DIR (mode 770); run chmod 700 DIR"],
     );
     set_mode(0o700);
-    let journal = directory.join("0000000001.journal");
-    let text = fs::read_to_string(&journal).unwrap();
-    let newer = text.trim_end().split_once(' ').unwrap().1.replace("\"format\":1", "\"format\":2");
-    fs::write(&journal, format!("{:08x} {newer}\n", crc32fast::hash(newer.as_bytes()))).unwrap();
-    check_error(
-        directory,
-        try_open(directory),
-        expect![
-            "DIR/0000000001.journal has format 2, but this version of cluster-host reads formats up to 1; use the newer version, or delete the content of the directory"
-        ],
-    );
     let file = temporary.path().join("file");
     fs::write(&file, "").unwrap();
     check_error(

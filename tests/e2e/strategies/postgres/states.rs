@@ -196,3 +196,20 @@ fn a_newer_layout_does_not_stop_the_strategy() {
     cluster.assert_no_loss();
     assert_eq!(server.run(LAYOUT), "cluster-host layout 3");
 }
+
+#[test]
+#[ignore = "make test-long"]
+fn the_rows_of_the_last_release_are_read_and_written() {
+    let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
+    server.run(&test_support::read_released("table.sql"));
+    let host = start(&plugins, &server.config(), "a@h");
+    host.wait_up(&["a@h", "up@h"]);
+    host.wait("the other rows", |view| {
+        ["leaving@h", "failing@h", "left@h", "expired@h"].map(|node| view.state(node))
+            == [Some("leaving"), Some("discovered"), None, None]
+    });
+    let member = &host.view().members["up@h"];
+    assert_eq!([&member["addresses"][0], &member["attributes"]["zone"]], ["10.0.0.1:80", "eu"]);
+    assert!(host.terminate().success());
+    assert_eq!(server.run("SELECT state FROM cluster_nodes WHERE name = 'a@h'"), "left");
+}

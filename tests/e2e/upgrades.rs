@@ -1,0 +1,158 @@
+//! The promise of `docs/operations/upgrades.md`, with the recordings in `tests/released/`.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use cluster_client::{Members, Message, Topologies, Update};
+use cluster_core::{EventKind, Health, MemberState};
+use serde_json::{Value, json};
+use test_support::{read_released, released_path};
+
+use crate::harness::{
+    contract,
+    host::{BASIC, Host, Launch, Plugins},
+};
+
+const SELF: &str = "self@127.0.0.1";
+const SAVED: [&str; 2] = ["a@10.0.0.1", "b@10.0.0.2"];
+
+/// A daemon with the recorded configuration and state. Its source fails, so all members come from the state.
+struct Restarted {
+    host: Host,
+    /// Epoch of the recording.
+    epoch: Value,
+    directory: PathBuf,
+    _plugins: Plugins,
+}
+
+impl Restarted {
+    /// Replaces texts in the state, as a later release could have written it, and starts the daemon.
+    fn with(replacements: &[(&str, &str)]) -> Self {
+        let (plugins, mut epoch) = (Plugins::with(&[BASIC]), Value::Null);
+        let directory = plugins.path().to_owned();
+        for file in fs::read_dir(released_path("state")).unwrap().map(Result::unwrap) {
+            let mut lines =
+                Vec::from_iter(fs::read_to_string(file.path()).unwrap().lines().map(str::to_owned));
+            epoch =
+                serde_json::from_str::<Value>(lines[0].split_once(' ').unwrap().1).unwrap()["epoch"].take();
+            for (old, new) in replacements {
+                for line in lines.iter_mut().filter(|line| line.contains(old)) {
+                    let text = line.split_once(' ').unwrap().1.replace(old, new);
+                    *line = format!("{:08x} {text}", crc32fast::hash(text.as_bytes()));
+                }
+            }
+            fs::write(directory.join(file.file_name()), lines.join("\n") + "\n").unwrap();
+        }
+        let config = format!("state.directory = {directory:?}\n{}", read_released("cluster.toml"));
+        let host = Host::start(Launch { config, plugins: directory.clone(), ..Launch::default() });
+        host.wait_health("office", "degraded", &[]);
+        Self { host, epoch, directory, _plugins: plugins }
+    }
+
+    fn check_restored(&self) {
+        let view = self.host.view();
+        assert_eq!(view.up(), SAVED.into());
+        assert_eq!(view.epoch, self.epoch, "{}", self.host.log());
+        assert_eq!(view.state(SELF), Some("leaving"));
+        assert_eq!(view.members[SELF]["attributes"]["version"], "7");
+        assert_eq!(view.members[SAVED[0]]["addresses"], json!(["10.0.0.1:80"]));
+    }
+}
+
+#[test]
+fn the_configuration_and_the_state_of_the_last_release_are_read() {
+    Restarted::with(&[]).check_restored();
+}
+
+#[test]
+fn a_rollback_keeps_a_state_with_unknown_events_values_and_keys() {
+    let restarted = Restarted::with(&[
+        (r#""node_up""#, r#""node_promoted""#),
+        (r#""discovered""#, r#""warming""#),
+        (r#""running""#, r#""throttled""#),
+        (r#""since":"#, r#""weight":[1],"since":"#),
+    ]);
+    restarted.check_restored();
+    assert_eq!(restarted.host.view().events_of("other", SAVED[0]).count(), 1);
+}
+
+#[test]
+fn a_state_in_a_newer_format_is_set_aside_and_the_daemon_saves_again() {
+    let Restarted { mut host, epoch, directory, _plugins } =
+        Restarted::with(&[(r#""format":1"#, r#""format":9"#)]);
+    host.wait_up(&[SELF]);
+    assert!(host.log().contains("saved state has a newer format") && !host.log().contains("damaged"));
+    assert!(directory.join("0000000001.journal.newer").exists());
+    let new_epoch = host.members()["epoch"].take();
+    assert_ne!(new_epoch, epoch);
+    host.kill();
+    host.restart_with_state();
+    assert_eq!(host.members()["epoch"], new_epoch);
+}
+
+#[test]
+fn the_client_reads_the_values_of_a_later_release() {
+    let restarted = Restarted::with(&[]);
+    let later = |value: &Value| {
+        let known = ["up", "none", "node_up", "degraded", "no_answer", "in-process", "process", "draining"];
+        known.iter().fold(value.to_string(), |text, name| text.replace(&format!(":\"{name}\""), ":\"later\""))
+    };
+    let members: Members = serde_json::from_str(&later(&restarted.host.members())).unwrap();
+    assert_eq!(members.members[0].state, MemberState::Down);
+    let topologies: Topologies = serde_json::from_str(&later(&restarted.host.get("/v1/topologies"))).unwrap();
+    assert_eq!(topologies.topologies[0].status.health, Health::Degraded);
+    let data = later(restarted.host.view().events_of("node_up", SAVED[0]).next().unwrap());
+    let update = Message { kind: "later".to_owned(), data, ..Message::default() }.parse().unwrap();
+    assert!(
+        matches!(update, Update::Event(event) if event.kind == EventKind::Other && event.member.is_some())
+    );
+}
+
+/// The saved state, the hooks and `run --stdio` have the same members and events.
+#[test]
+fn the_api_only_adds_to_that_of_the_last_release() {
+    let released = serde_json::from_str(&read_released("openapi.json")).unwrap();
+    assert_eq!(incompatibility(&released, contract::document()), None);
+}
+
+/// Returns the path of the first part of a schema that was removed or changed.
+fn incompatibility(released: &Value, current: &Value) -> Option<String> {
+    match (released, current) {
+        (Value::Object(keys), Value::Object(_)) => {
+            // A new client must read an old daemon, and an old client a new daemon.
+            let is_fixed = |key: &&str| current[key].is_array() && released[key] != current[key];
+            if let Some(key) = ["required", "type"].into_iter().find(is_fixed) {
+                return Some(format!("/{key}"));
+            }
+            keys.iter()
+                .find_map(|(key, value)| Some(format!("/{key}{}", incompatibility(value, &current[key])?)))
+        }
+        (Value::Array(released), Value::Array(current)) => {
+            let is_lost = |old: &&Value| current.iter().all(|new| incompatibility(old, new).is_some());
+            released.iter().find(is_lost).map(|lost| format!(" lacks {lost}"))
+        }
+        _ => (released != current).then(|| format!(" is {current}")),
+    }
+}
+
+#[test]
+fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
+    let released = options(&read_released("options.txt"));
+    let current = options(include_str!("../../docs/reference/configuration.md"));
+    assert!(released.len() > 200);
+    assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);
+}
+
+/// Returns one text for each type that an option accepts, from the tables of the reference.
+fn options(page: &str) -> BTreeSet<String> {
+    let (mut options, mut heading) = (BTreeSet::new(), "");
+    for line in page.lines() {
+        if line.starts_with('#') {
+            heading = line;
+        } else if let [name, types, default, ..] =
+            Vec::from_iter(line.trim_end_matches(" |").split(" | "))[..]
+        {
+            options.extend(types.split(r" \| ").map(|kind| format!("{heading} {name}: {kind} = {default}")));
+        }
+    }
+    options
+}
