@@ -20,13 +20,17 @@ SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
 PLUGIN_FILES = $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)")
 # The shell does not expand `PREFIX=~/opt` in all cases.
 ROOT := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))
+# With huge pages, the allocator of rustc causes a third of the page faults, which saves 6 % of the build time.
+ifeq ($(shell uname -sm),Linux x86_64)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 
 include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk release/release.mk
 
 .PHONY: demo
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
-	$(CARGO) build --locked --package cluster-host --package strategy-gossip --package strategy-basic
-	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug"
+	$(CARGO) build --locked --bin cluster-host --example demo-plugins
+	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # One call of Cargo builds all packages, so that each dependency has one set of features, and is compiled once.
 .PHONY: build
