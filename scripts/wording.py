@@ -27,7 +27,7 @@ BANNED = {
     r"at once": "immediately, at the same time",
     r"mistakes?": "error",
     r"vouch\w*": "report",
-    r"rungs?|ladder|verdicts?": "check, result",
+    r"rungs?|ladder|verdicts?|conclusions?|hearsay|lapsed": "check, result",
     r"unclaimed": "unmanaged",
     r"signs? of life": "heartbeat, renewal, ack, keep-alive",
     r"goodbyes?|farewells?": "leave message, cleanup",

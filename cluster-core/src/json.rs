@@ -148,9 +148,14 @@ impl ReasonFields {
         deserializer: D,
     ) -> Result<Option<Reason>, D::Error> {
         let Self { reason, reason_code, help } = <Self as Deserialize>::deserialize(deserializer)?;
-        let reason =
-            reason.map(|reason| reason_code.into_iter().fold(Reason::from(reason), Reason::with_code));
-        Ok(reason.map(|reason| help.into_iter().fold(reason, Reason::with_help)))
+        let Some(mut reason) = reason.map(Reason::from) else { return Ok(None) };
+        if let Some(code) = reason_code {
+            reason = reason.with_code(code);
+        }
+        if let Some(help) = help {
+            reason = reason.with_help(help);
+        }
+        Ok(Some(reason))
     }
 }
 
@@ -247,8 +252,12 @@ impl From<NodeFields> for Node {
         if let Some(incarnation) = incarnation {
             node = node.with_incarnation(incarnation);
         }
-        let node = if ready { node } else { node.with_not_ready() };
-        let node = failure.as_deref().into_iter().fold(node, Self::with_failure);
+        if !ready {
+            node = node.with_not_ready();
+        }
+        if let Some(failure) = &failure {
+            node = node.with_failure(failure);
+        }
         let node = if left { node.with_left() } else { node };
         if leaving { node.with_leaving() } else { node }
     }

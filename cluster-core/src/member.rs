@@ -50,7 +50,7 @@ pub struct Member {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct SavedEvidence {
-    /// Whether this start of the node has answered the failure detector.
+    /// Whether this incarnation of the node has answered the failure detector.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub answered: bool,
     /// Result of the failure detector, while it keeps the member from being up.

@@ -413,7 +413,7 @@ impl Node {
     pub fn to_pairs(&self) -> BTreeMap<String, String> {
         let addresses = self.addresses().collect::<Vec<_>>().join(" ");
         let own = [(NAME, self.name.as_str())].into_iter();
-        let own = own.chain([(ADDRESS, addresses.as_str())].into_iter().filter(|_| !addresses.is_empty()));
+        let own = own.chain((!addresses.is_empty()).then_some((ADDRESS, addresses.as_str())));
         self.entries().chain(own).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 

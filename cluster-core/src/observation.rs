@@ -40,7 +40,7 @@ pub enum Observation {
     Dead {
         /// A value for which [`Liveness::is_dead`] is true.
         liveness: Liveness,
-        /// Start of the node that has stopped answering.
+        /// Incarnation that has stopped answering.
         incarnation: Option<u64>,
     },
 }

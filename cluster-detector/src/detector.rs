@@ -205,7 +205,7 @@ impl Detector {
     }
 
     /// Marks a member that was just added as one that answered before the local daemon restarted. Until its
-    /// first probe ends, an earlier start cannot replace it. If its machine runs, it has the grace period.
+    /// first probe ends, an earlier incarnation cannot replace it. If its machine runs, it has the grace period.
     pub fn restore_member(&mut self, name: &NodeName, incarnation: Option<u64>) {
         if let Some(peer) = self.peers.get_mut(NodeId::of(name)).filter(|peer| peer.liveness().is_none()) {
             (peer.is_restored, peer.incarnation) = (true, incarnation);

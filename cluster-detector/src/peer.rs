@@ -40,10 +40,10 @@ pub(crate) struct Peer {
     pub(crate) suspicion: Option<Box<Suspicion>>,
     /// Witness that has passed on the last ack of a living peer. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
-    /// Start that the liveness is about, and whether that start has announced that it left.
+    /// Incarnation that the liveness is about, and whether that incarnation has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
-    /// Whether that start answered before the local daemon restarted, and its first probe has not ended.
+    /// Whether that incarnation answered before the local daemon restarted, and its first probe has not ended.
     pub(crate) is_restored: bool,
     pub(crate) connection: ConnectionAge,
     /// Whether a connection to a peer with a guard was opened after its last answer.
@@ -126,7 +126,7 @@ impl Peer {
         self.is_alive() || self.is_restored
     }
 
-    /// Whether this start is known to be dead, or a later one.
+    /// Whether this incarnation is known to be dead, or a later one.
     pub(crate) fn has_died(&self, incarnation: Option<u64>) -> bool {
         self.is_dead() && incarnation <= self.incarnation
     }
@@ -257,7 +257,7 @@ impl Peer {
         Some(ProbeResult { liveness, incarnation: self.incarnation })
     }
 
-    /// Whether a start is earlier than one that answers, and has not left.
+    /// Whether an incarnation is earlier than one that answers, and has not left.
     pub(crate) fn supersedes(&self, incarnation: Option<u64>) -> bool {
         let lives = self.was_answering() && !self.has_left;
         lives && incarnation.is_some() && incarnation < self.incarnation

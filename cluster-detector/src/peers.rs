@@ -86,7 +86,7 @@ impl Peers {
         self.digest
     }
 
-    /// Whether the result of another observer is news about the current start of a peer. An answer within the
+    /// Whether the result of another observer is news about the current incarnation of a peer. An answer within the
     /// grace period refutes [`Liveness::Frozen`].
     pub(crate) fn applies(&self, target: NodeId, result: ProbeResult, now: Instant) -> bool {
         let answered_at = self.get(target).and_then(|peer| peer.answered_at);
@@ -111,7 +111,9 @@ impl Peers {
     pub(crate) fn locate(&mut self, id: NodeId, name: &NodeName, location: Location, now: Instant) -> bool {
         let is_new = self.get(id).is_none();
         self.release_hosts(id);
-        location.hosts.iter().for_each(|host| *self.hosts.entry(*host).or_default() += 1);
+        for host in &location.hosts {
+            *self.hosts.entry(*host).or_default() += 1;
+        }
         self.all.entry(id).or_insert_with(|| Peer::new(name.clone(), now)).route.set_location(location)
             || is_new
     }

@@ -64,7 +64,9 @@ pub(crate) fn listening_sockets(port: u16) -> BTreeSet<u64> {
             let fields: Vec<_> = line.split_whitespace().collect();
             // The listening sockets come first. A busy server has many others.
             let [_, address, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else { break };
-            inodes.extend(inode.parse::<u64>().ok().filter(|_| address.ends_with(&suffix)));
+            if address.ends_with(&suffix) {
+                inodes.extend(inode.parse::<u64>().ok());
+            }
         }
     }
     inodes

@@ -8,7 +8,7 @@
 //!   file runs before it is opened, and each rejected file has a [`RejectReason`] and a fix.
 //! - [`open_plugin`] loads a plugin into this process, or prepares a process of its own, as an
 //!   [`IsolationConfig`] requires.
-//! - [`Probe`] runs one strategy or connector alone.
+//! - [`DryRun`] runs one strategy or connector alone.
 //! - `test_conformance` checks a plugin file against the rules of the ABI.
 //!
 //! The checks find damaged and unsuitable files. They do not make a plugin harmless: a plugin runs with the
@@ -26,6 +26,7 @@ mod config;
 #[cfg(feature = "loader")]
 mod conformance;
 pub mod connectors;
+mod dry_run;
 mod error;
 mod handle;
 mod inspect;
@@ -35,7 +36,6 @@ mod loader;
 mod open;
 mod platform;
 mod private_copy;
-mod probe;
 mod registry;
 mod scan;
 mod signature;
@@ -47,6 +47,7 @@ mod test_plugin;
 mod trust;
 
 pub use config::PluginsConfig;
+pub use dry_run::{Discovered, DryRun, DryRunResult};
 pub use error::LoadError;
 pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
@@ -55,7 +56,6 @@ pub use inspect::{
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::open_plugin;
-pub use probe::{Discovered, Probe, ProbeResult};
 pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
 pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
 pub use signature::{NotAKey, SIGNATURE_BYTES_MAX, SignatureError, TrustedKey, sign_command, signature_path};

@@ -37,7 +37,7 @@ pub fn open_plugin(
             registry.program().is_some() && (is_foreign || !runs_in_process_by_default(source))
         }
     };
-    let program = registry.program().filter(|_| is_isolated);
+    let program = if is_isolated { registry.program() } else { None };
     if is_isolated && program.is_none() {
         return Err(LoadError::NoPluginProcess { plugin: source.to_string() });
     }

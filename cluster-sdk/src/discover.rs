@@ -148,8 +148,10 @@ fn report(ctx: &Context, found: Result<View>) {
     let (health, reason) = match found.map(|view| ctx.report(view)) {
         Ok(Ok(())) => deferred.unwrap_or((HealthCode::RUNNING, None)),
         Ok(Err(refused)) => {
-            let problem =
-                deferred.and_then(|(health, reason)| reason.filter(|_| health != HealthCode::RUNNING));
+            let problem = match deferred {
+                Some((health, reason)) if health != HealthCode::RUNNING => reason,
+                _ => None,
+            };
             (HealthCode::DEGRADED, Reason::join([refused.to_string().into()].into_iter().chain(problem)))
         }
         Err(err) => deferred.unwrap_or_else(|| (HealthCode::DEGRADED, Some(error_reason(&err)))),

@@ -176,7 +176,9 @@ impl ExportDef {
 }
 
 fn announcing(mut export: Value, announces: bool) -> Value {
-    if let Some(export) = export.as_object_mut().filter(|_| announces) {
+    if let Some(export) = export.as_object_mut()
+        && announces
+    {
         export.insert("announces_local_node".to_owned(), json!(true));
     }
     export

@@ -164,7 +164,10 @@ impl LocalNode {
     /// announce nothing, because the node has no name or is not [present](Self::present).
     #[must_use]
     pub fn announcement(&self) -> Option<Node> {
-        Some(self.description().filter(|_| self.present)?.with_incarnation(self.incarnation))
+        if !self.present {
+            return None;
+        }
+        Some(self.description()?.with_incarnation(self.incarnation))
     }
 
     /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no
@@ -175,7 +178,10 @@ impl LocalNode {
             self.addresses.iter().fold(Node::new(self.name.clone()?), |node, address| node.address(address));
         let node =
             node.with_attributes(self.attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        let node = self.failure.as_deref().into_iter().fold(node, Node::with_failure);
+        let node = match &self.failure {
+            Some(failure) => node.with_failure(failure),
+            None => node,
+        };
         Some(if self.leaving { node.with_leaving() } else { node })
     }
 }

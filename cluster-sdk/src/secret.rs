@@ -137,8 +137,8 @@ impl Secret {
         let file = File::open(path).map_err(failed)?;
         file.take(SECRET_BYTES_MAX + 2).read_to_end(&mut bytes).map_err(failed)?;
         let text = String::from_utf8(bytes).map_err(|_not_text| SecretError::NotUtf8(self.source()))?;
-        let line = text.strip_suffix('\n').unwrap_or(&text);
-        Ok(line.strip_suffix('\r').filter(|_| line.len() < text.len()).unwrap_or(line).to_owned())
+        let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n'));
+        Ok(line.unwrap_or(&text).to_owned())
     }
 }
 

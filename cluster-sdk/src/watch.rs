@@ -57,7 +57,10 @@ impl FileWatcher {
             entries.filter_map(|entry| entry.parent()).map(Path::to_owned)
         };
         let required: BTreeSet<_> = parents(false).chain(listed.iter().cloned()).collect();
-        let all: BTreeSet<_> = parents(true).filter(|_| WATCHES_ANCESTORS).chain(required.clone()).collect();
+        let mut all = required.clone();
+        if WATCHES_ANCESTORS {
+            all.extend(parents(true));
+        }
 
         let (sender, strongest) = watch::channel(Change::Written);
         let is_watched = move |path: &PathBuf| {

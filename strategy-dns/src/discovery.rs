@@ -73,7 +73,8 @@ impl Discovery {
 
     /// Returns the result. If all lookups failed, there is no list.
     pub(crate) fn finish(mut self) -> DiscoveryResult {
-        let ttl = self.ttl.filter(|_| !self.has_failed).map(|seconds| Duration::from_secs(seconds.into()));
+        let ttl =
+            if self.has_failed { None } else { self.ttl.map(|seconds| Duration::from_secs(seconds.into())) };
         let is_unknown = |view: &View| view.completeness == Completeness::Partial && view.nodes.is_empty();
         if self.has_failed && self.views.iter().all(is_unknown) {
             self.views.clear();

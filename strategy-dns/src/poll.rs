@@ -151,7 +151,7 @@ impl Poller {
             match resolver.check_headless(&lookup).await {
                 Err(error) if is_service => return Lookup { failures: vec![error], ..Lookup::default() },
                 // With `dns`, each node may have a Service of its own.
-                result => lookup.doubt = result.err().filter(|_| self.queries.len() == 1),
+                result => lookup.doubt = if self.queries.len() == 1 { result.err() } else { None },
             }
         }
         match self.coverage {

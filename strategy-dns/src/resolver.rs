@@ -131,8 +131,9 @@ impl Resolver {
         }
         let found = no_records(if failures.is_empty() { kinds } else { &[] });
         failures.extend(wildcards);
-        let missing = denied_by.filter(|_| !exists);
-        failures.extend(missing.map(|server| LookupError::NoSuchName { tried, server, found: None }));
+        if !exists && let Some(server) = denied_by {
+            failures.push(LookupError::NoSuchName { tried, server, found: None });
+        }
         Lookup { found, failures, ..Lookup::default() }
     }
 

@@ -51,7 +51,9 @@ impl Selection {
         if self.cached_until.is_none_or(|until| until <= now) {
             self.cached_until = Some(now + Duration::from_secs(records.ttl.into()).min(CACHED_MAX));
             self.answers = self.answers.saturating_add(1);
-            self.known.iter_mut().for_each(|(_, absences)| *absences += 1);
+            for (_, absences) in &mut self.known {
+                *absences += 1;
+            }
         }
         self.known.retain(|(data, _)| !records.data.contains(data));
         self.known.splice(..0, records.data.iter().map(|data| (data.clone(), 0)));

@@ -31,13 +31,13 @@ pub(crate) enum Problem {
 
 /// All current problems. A problem that only datagrams reveal ends if none of them has arrived for some time.
 #[derive(Debug, Default)]
-pub(crate) struct Health {
+pub(crate) struct Problems {
     shown: BTreeMap<Problem, (Reason, Option<Instant>)>,
     /// Latest other reason of each problem, and its end. It replaces the shown reason when that reason ends.
     waiting: BTreeMap<Problem, (Reason, Instant)>,
 }
 
-impl Health {
+impl Problems {
     pub(crate) fn set(&mut self, problem: Problem, reason: impl Into<Reason>) {
         self.shown.insert(problem, (reason.into(), None));
     }
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn problems_are_shown_together_until_they_end() {
         let now = crate::runtime::now().instant;
-        let mut health = Health::default();
+        let mut health = Problems::default();
         assert_eq!(health.reason(), None);
         health.set(Problem::Resolve(1), "b");
         health.set_until(Problem::Secret, "a", now + Duration::from_secs(1));

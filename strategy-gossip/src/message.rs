@@ -353,7 +353,7 @@ impl<'a> Fields<'a> {
         let sender = NodeName::try_new(name).ok()?;
         let content = match kind {
             Kind::ForLibcluster => Content::ForLibcluster,
-            // Without the incarnation, the receiver does not know which start of the node has ended.
+            // A leave message applies to one incarnation of the node.
             Kind::Leaving => self.incarnation.map(|_incarnation| Content::Leave)?,
             Kind::Alive => Content::Heartbeat(Heartbeat {
                 node: Node::from_entry_bytes(sender.clone(), self.record.unwrap_or_default()).ok()?,

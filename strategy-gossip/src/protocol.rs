@@ -274,7 +274,7 @@ impl Protocol {
         if self.local.name.as_ref() == Some(sender) {
             let is_other = incarnation.is_some_and(|other| other != self.local.incarnation);
             if is_other {
-                // The other nodes accept this start again some time after the other one has ended.
+                // The other nodes accept this incarnation again some time after the other one has ended.
                 self.schedule.keep_frequent(now.instant + EARLIER_IGNORED_FOR);
             }
             return if is_other { Received::Namesake } else { Received::Own };
@@ -325,7 +325,7 @@ impl Protocol {
             Freshness::Overtaken if matches!(content, Content::Heartbeat(_)) => Err(Received::Late),
             Freshness::Latest | Freshness::Overtaken => Ok(()),
             Freshness::Duplicate => Err(Received::Duplicate),
-            // A node that has left answers no challenge, and another daemon has reported this start as living.
+            // A node that has left answers no challenge, and another daemon has reported this incarnation as living.
             Freshness::Unproven
                 if *content == Content::Leave && self.peers.is_only_listed(sender, *incarnation) =>
             {
@@ -371,7 +371,9 @@ impl Protocol {
                 let address = self.peers.unshared_address(sender).and_then(|address| self.unicast(address));
                 match self.peers.handle_leave(now, from, sender, *incarnation) {
                     PeerUpdate::Changed => {
-                        address.into_iter().for_each(|address| self.destinations.retire(address, now));
+                        if let Some(address) = address {
+                            self.destinations.retire(address, now);
+                        }
                         return Received::Leave;
                     }
                     PeerUpdate::Renewed => return Received::Leave,
@@ -573,7 +575,7 @@ impl Protocol {
         let fetch = self.fetch.as_ref().map(|fetch| fetch.due);
         let sent =
             [Some(self.schedule.poll_timeout()), fetch, self.join_retry_at()].into_iter().flatten().min();
-        let sent = sent.filter(|_| self.is_announced());
+        let sent = if self.is_announced() { sent } else { None };
         [sent, self.peers.poll_timeout(), self.neighbours.poll_timeout(), self.monitoring.poll_timeout()]
             .into_iter()
             .flatten()

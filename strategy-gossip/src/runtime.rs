@@ -18,7 +18,7 @@ use cluster_sdk::{Context, Result, StopReason, View};
 use tokio::{task::yield_now, time::sleep_until};
 
 pub(crate) use self::clock::now;
-use self::{resolver::Resolver, session::Session};
+use self::{resolver::Resolver, session::RunningTopology};
 use crate::config::{Config, StrategyKind};
 
 /// Runs until the topology stops.
@@ -28,7 +28,7 @@ pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Re
     // heartbeat.
     ctx.report(View::partial([]).with_ttl(config.heartbeat_timeout.get()))?;
     let mut resolver = Resolver::new(&config.unicast, config.port);
-    let mut session = Session::new(config, kind, ctx.clone(), now());
+    let mut session = RunningTopology::new(config, kind, ctx.clone(), now());
     loop {
         let due = session.handle_timeouts(now());
         tokio::select! {

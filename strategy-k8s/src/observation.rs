@@ -15,7 +15,7 @@ const LABELS_MAX: usize = 64;
 
 /// Pod as one object describes it.
 #[derive(Debug, Clone)]
-pub(crate) struct Observation {
+pub(crate) struct ObservedPod {
     /// Condition of the pod. `None` after the pod has ended.
     pub(crate) condition: Option<Condition>,
     /// IP family of the address. `None` for a DNS name.
@@ -26,7 +26,7 @@ pub(crate) struct Observation {
     pub(crate) node: Result<Node, NamingError>,
 }
 
-impl Observation {
+impl ObservedPod {
     pub(crate) fn new(endpoint: &Endpoint, policy: &Policy) -> Self {
         Self {
             condition: endpoint.condition,

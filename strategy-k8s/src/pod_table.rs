@@ -23,7 +23,7 @@ use crate::{
     endpoint::{Condition, PodStatus},
     naming::NamingError,
     object::{Object, ObjectKey},
-    observation::Observation,
+    observation::ObservedPod,
     policy::Policy,
 };
 
@@ -131,8 +131,11 @@ impl PodTable {
             observations.any(|(key, observation)| scope.has(key) && observation.family == wanted)
         };
         let is_in_names = self.policy.naming.mode != Mode::Hostname;
-        wanted
-            .filter(|_| is_missing && is_in_names && (self.policy.configured_family.is_some() || is_in_use()))
+        if is_missing && is_in_names && (self.policy.configured_family.is_some() || is_in_use()) {
+            wanted
+        } else {
+            None
+        }
     }
 
     /// Replaces all objects of a scope.
@@ -226,7 +229,7 @@ impl PodTable {
         })
     }
 
-    fn observations(&self, key: &ObjectKey) -> Vec<(PodKey, Observation)> {
+    fn observations(&self, key: &ObjectKey) -> Vec<(PodKey, ObservedPod)> {
         let pods = self.objects.get(key).map(|entry| entry.pods.as_slice()).unwrap_or_default();
         let observation = |pod: &PodKey| {
             let (_, observation) = self.pods.get(pod)?.observations.iter().find(|(by, _)| **by == *key)?;
@@ -273,7 +276,7 @@ impl PodTable {
         let is_truncated = object.is_truncated();
         let mut entry = ObjectEntry { service, pods: Vec::new(), is_truncated };
         for endpoint in object.into_endpoints(self.policy.configured_family) {
-            let observation = Observation::new(&endpoint, &self.policy);
+            let observation = ObservedPod::new(&endpoint, &self.policy);
             entry.add_observation(PodKey::of(endpoint), &key, observation, &mut self.pods);
         }
         affected.extend(entry.pods.iter().cloned());
@@ -393,9 +396,9 @@ impl PodTable {
     /// Computes the state of a pod from all observations. The objects of different Services are updated one
     /// after another, so a pod terminates as soon as any of them shows it.
     fn state(&self, entry: &PodEntry) -> PodState {
-        let is_preferred = |observation: &Observation| observation.family == Some(self.policy.prefer);
+        let is_preferred = |observation: &ObservedPod| observation.family == Some(self.policy.prefer);
         let any_preferred = entry.observations.iter().any(|(_, observation)| is_preferred(observation));
-        let is_relevant = |(key, observation): &&(Arc<ObjectKey>, Observation)| {
+        let is_relevant = |(key, observation): &&(Arc<ObjectKey>, ObservedPod)| {
             is_preferred(observation) || !(any_preferred || self.is_of_ignored_family(key))
         };
         let relevant = || entry.observations.iter().filter(is_relevant).map(|(_, observation)| observation);
@@ -445,7 +448,7 @@ impl ObjectEntry {
         &mut self,
         pod: PodKey,
         key: &Arc<ObjectKey>,
-        observation: Observation,
+        observation: ObservedPod,
         pods: &mut HashMap<PodKey, PodEntry>,
     ) {
         let observations = &mut pods.entry(pod.clone()).or_default().observations;

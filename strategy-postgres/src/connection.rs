@@ -13,7 +13,7 @@ use tokio_postgres::{
 use crate::{
     error,
     settings::{Server, Settings},
-    tls::{self, Session},
+    tls::{self, OpenedConnection},
 };
 
 /// Time after which a node of `libcluster_postgres` is gone: three of its heartbeats.
@@ -74,7 +74,7 @@ impl Connection {
         settings: &Settings,
         channels: Channels,
     ) -> Result<Self, Reason> {
-        let Session { client, mut driver, fallback } = tls::connect(server, settings).await?;
+        let OpenedConnection { client, mut driver, fallback } = tls::connect(server, settings).await?;
         let (sender, received) = watch::channel(Received::default());
         spawn_local(async move {
             loop {

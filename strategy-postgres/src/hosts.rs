@@ -11,7 +11,7 @@ use tokio::{task::JoinSet, time::Instant};
 use crate::{
     connection::{Channels, Connection},
     error,
-    observation::{Login, Observation, State, examine},
+    observation::{Login, ObservedServer, State, examine},
     options::PostgresConfig,
     settings::Settings,
     survey::{Monitor, Survey},
@@ -39,9 +39,9 @@ impl Hosts {
         let settings = Settings::read(config)?;
         let login = Login { settings: &settings, channels, plain_hosts: &config.plain_hosts };
         let (survey, mut connections) = Survey::take(login, &config.history).await;
-        let primaries: Vec<_> = survey.observations.values().filter_map(Observation::primary).collect();
+        let primaries: Vec<_> = survey.observations.values().filter_map(ObservedServer::primary).collect();
         let best = Primary::preferred(&primaries);
-        let standby = connections.keys().next().copied().filter(|_| !settings.needs_primary);
+        let standby = if settings.needs_primary { None } else { connections.keys().next().copied() };
         let chosen = best.map(|it| it.endpoint).or(standby).and_then(|own| connections.remove_entry(&own));
         let Some((own, connection)) = chosen else {
             let reasons = survey.observations.values().map(|it| {
@@ -82,10 +82,11 @@ impl Hosts {
         let state = state.map_err(|err| error::reason("reading the state of the server", &err))?;
         self.survey.borrow_mut().observations.entry(self.own).and_modify(|own| own.state = state);
         let mut all: Vec<_> =
-            self.survey.borrow().observations.values().filter_map(Observation::primary).collect();
+            self.survey.borrow().observations.values().filter_map(ObservedServer::primary).collect();
         let own = all.iter().copied().find(|it| it.endpoint == self.own);
         // A node that starts now does not find this address, so only a later timeline justifies it.
-        if let Some(own) = own.filter(|_| self.survey.borrow().has_moved)
+        if let Some(own) = own
+            && self.survey.borrow().has_moved
             && all.iter().any(|other| *other != own && !own.is_newer_than(*other))
         {
             all.retain(|other| *other != own);
@@ -161,8 +162,8 @@ impl Hosts {
     /// Returns why the successor of a former primary is not used, as the end of a message, and the fix.
     fn successor(&self, former: Endpoint) -> (String, &'static str) {
         let survey = self.survey.borrow();
-        let is_unknown = |it: &&Observation| it.primary().is_some_and(|it| it.identity.is_none());
-        if let Some(Observation { name, .. }) = survey.observations.values().find(is_unknown) {
+        let is_unknown = |it: &&ObservedServer| it.primary().is_some_and(|it| it.identity.is_none());
+        if let Some(ObservedServer { name, .. }) = survey.observations.values().find(is_unknown) {
             (format!("; {name} accepts writes, but does not show its timeline"), GRANT_HELP)
         } else if let Some((_, host)) = self.later_read_only(former) {
             (format!("; {host} is read-only"), "allow writes at the promoted host, or promote its standby")
@@ -207,6 +208,6 @@ impl Hosts {
     }
 
     fn describe(&self, endpoint: Endpoint) -> String {
-        self.survey.borrow().observations.get(&endpoint).map(Observation::describe).unwrap_or_default()
+        self.survey.borrow().observations.get(&endpoint).map(ObservedServer::describe).unwrap_or_default()
     }
 }

@@ -33,7 +33,7 @@ const SUCCESSOR: &str = "SELECT
 
 /// Result of the last attempt at one address.
 #[derive(Debug, Clone)]
-pub(crate) struct Observation {
+pub(crate) struct ObservedServer {
     /// Host and port, for messages.
     pub(crate) name: String,
     pub(crate) state: State,
@@ -56,7 +56,7 @@ pub(crate) struct Login<'a> {
     pub(crate) plain_hosts: &'a PlainHosts,
 }
 
-impl Observation {
+impl ObservedServer {
     pub(crate) fn failed(server: &Server, reason: Reason) -> Self {
         Self { name: server.to_string(), state: State::Failed(reason), fallback: None }
     }
@@ -96,13 +96,13 @@ impl Login<'_> {
         endpoint: Endpoint,
         server: &Server,
         kept: Option<Connection>,
-    ) -> (Observation, Option<Connection>) {
+    ) -> (ObservedServer, Option<Connection>) {
         let observed = async |connection: Connection| {
             let state = examine(endpoint, &connection).await;
             let state =
                 state.map_err(|err| error::reason(&format!("reading the state of {server}"), &err))?;
             let fallback = connection.fallback.clone();
-            Ok((Observation { name: server.to_string(), state, fallback }, Some(connection)))
+            Ok((ObservedServer { name: server.to_string(), state, fallback }, Some(connection)))
         };
         if let Some(connection) = kept
             && let Ok(answer) = observed(connection).await
@@ -116,7 +116,7 @@ impl Login<'_> {
             }
             Err(reason) => Err(reason),
         };
-        answer.unwrap_or_else(|reason| (Observation::failed(server, reason), None))
+        answer.unwrap_or_else(|reason| (ObservedServer::failed(server, reason), None))
     }
 }
 

@@ -149,7 +149,9 @@ impl Settings {
             mode != SslMode::VerifyCa || ca_file.is_some(),
             "sslmode verify-ca requires a CA of your own; set sslrootcert or ca_file, or use verify-full"
         );
-        if let Some(list) = home_file(".postgresql/root.crl").filter(|_| ca_file.is_some()) {
+        if let Some(list) = home_file(".postgresql/root.crl")
+            && ca_file.is_some()
+        {
             bail!("sslcrl is not supported, but {list:?} exists; use a user without that file");
         }
         let client_cert =

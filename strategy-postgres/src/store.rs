@@ -163,7 +163,9 @@ impl Registry for Postgres {
             result => result,
         };
         let rows = self.explained(&format!("writing to the table {}", self.table), rows).await?;
-        if let Some(channel) = self.channel.as_ref().filter(|_| state == "up") {
+        if let Some(channel) = &self.channel
+            && state == "up"
+        {
             let parameters: [Parameter<'_>; 2] = [(&channel.reveal()?, Type::TEXT), (&name, Type::TEXT)];
             let notified = connection.query("SELECT pg_notify($1, $2)::text", &parameters).await;
             notified.map_err(|err| error::reason("NOTIFY", &err))?;
@@ -309,11 +311,9 @@ fn decode(row: &Row, name: &str, state: &str) -> Result<Node> {
         serde_json::from_str(row.try_get("attributes").context("attributes")?)
             .context("attributes must be an object of strings")?;
     node = node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-    node = row
-        .try_get::<_, Option<&str>>("failure")
-        .context("failure")?
-        .into_iter()
-        .fold(node, Node::with_failure);
+    if let Some(failure) = row.try_get::<_, Option<&str>>("failure").context("failure")? {
+        node = node.with_failure(failure);
+    }
     match state {
         "up" => Ok(node),
         "leaving" => Ok(node.with_leaving()),

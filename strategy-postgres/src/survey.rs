@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::{
     connection::{Channels, Connection},
-    observation::{Login, Observation, State, show_successor},
+    observation::{Login, ObservedServer, State, show_successor},
     options::PostgresConfig,
     settings::{Server, Settings},
     timeline::{Endpoint, History, Identity},
@@ -35,7 +35,7 @@ const ADDRESSES_MAX: usize = 16;
 /// Last state of all addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    pub(crate) observations: BTreeMap<Endpoint, Observation>,
+    pub(crate) observations: BTreeMap<Endpoint, ObservedServer>,
     /// Whether the name of the host in use has lost the address in use.
     pub(crate) has_moved: bool,
 }
@@ -58,7 +58,7 @@ impl Survey {
         let (mut observations, mut connections) = (BTreeMap::new(), Connections::new());
         let (mut lookups, mut attempts) = (FuturesUnordered::new(), FuturesUnordered::new());
         for (host, server) in login.settings.servers.iter().enumerate() {
-            observations.insert(Endpoint { host, address: None }, Observation::unanswered(server));
+            observations.insert(Endpoint { host, address: None }, ObservedServer::unanswered(server));
             lookups.push(async move { (host, server, resolve(host, server).await) });
         }
         let (begin, mut deadline) = (Instant::now(), None);
@@ -69,12 +69,12 @@ impl Survey {
                     let unresolved = Endpoint { host, address: None };
                     observations.remove(&unresolved);
                     let endpoints = result.unwrap_or_else(|reason| {
-                        observations.insert(unresolved, Observation::failed(server, reason));
+                        observations.insert(unresolved, ObservedServer::failed(server, reason));
                         Vec::new()
                     });
                     for endpoint in endpoints {
                         let server = server.at(endpoint.address);
-                        observations.insert(endpoint, Observation::unanswered(&server));
+                        observations.insert(endpoint, ObservedServer::unanswered(&server));
                         attempts.push(async move { (endpoint, login.observe(endpoint, &server, None).await) });
                     }
                 }
@@ -110,7 +110,7 @@ impl Survey {
         self.observations.iter().filter_map(move |(&Endpoint { host, address }, observation)| {
             let lacks_family =
                 address.is_some_and(|it| !answers(host, it.is_ipv4()) && answers(host, !it.is_ipv4()));
-            observation.failure().filter(|_| !lacks_family)
+            if lacks_family { None } else { observation.failure() }
         })
     }
 }
@@ -153,7 +153,7 @@ impl Monitor {
                 };
                 let answer = timeout(ANSWER_WITHIN, attempt).await;
                 let (observation, connection) =
-                    answer.unwrap_or_else(|_| (Observation::unanswered(&server), None));
+                    answer.unwrap_or_else(|_| (ObservedServer::unanswered(&server), None));
                 self.survey.borrow_mut().observations.insert(endpoint, observation);
                 connection.map(|it| (endpoint, it))
             }
@@ -162,9 +162,9 @@ impl Monitor {
     }
 
     /// Returns the identity of the host in use, if it is a copy of an observed primary and has precedence.
-    fn own_if_preferred(&self, other: &Observation) -> Option<Identity> {
+    fn own_if_preferred(&self, other: &ObservedServer) -> Option<Identity> {
         let (own, other) = (self.survey.borrow().observations.get(&self.own)?.primary()?, other.primary()?);
-        own.identity.filter(|_| own.supersedes(other))
+        if own.supersedes(other) { own.identity } else { None }
     }
 
     /// Returns the addresses to observe. After a failure, they are the previous ones.
@@ -181,7 +181,7 @@ impl Monitor {
             Err(reason) => {
                 let unresolved = Endpoint { host: self.host, address: None };
                 if self.watches(unresolved) {
-                    survey.observations.insert(unresolved, Observation::failed(server, reason));
+                    survey.observations.insert(unresolved, ObservedServer::failed(server, reason));
                 }
                 survey.observations.keys().copied().filter(|known| known.address.is_some()).collect()
             }

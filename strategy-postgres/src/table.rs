@@ -141,7 +141,7 @@ impl TableName {
         )
     }
 
-    /// Writes or renews an entry, and returns whether it is new. The entry of a later start of the node stays
+    /// Writes or renews an entry, and returns whether it is new. The entry of a later incarnation of the node stays
     /// until it ends. A node that leaves changes only its own entry.
     ///
     /// Some renewals also sweep the table: they mark all expired entries, so the list needs to read only

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// New connection to one host.
-pub(crate) struct Session {
+pub(crate) struct OpenedConnection {
     pub(crate) client: Client,
     pub(crate) driver:
         tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>,
@@ -36,7 +36,7 @@ struct Observed<'a, T> {
 
 /// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no
 /// TLS. If only an algorithm is missing, there is no second attempt: libpq would use TLS.
-pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Session, Reason> {
+pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<OpenedConnection, Reason> {
     use config::SslMode::{Disable, Prefer, Require};
     let tls = client_config(settings).map_err(|err| Reason::from_error(&err))?;
     let attempts: &[_] = match settings.mode {
@@ -54,7 +54,7 @@ pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Sess
             Ok((client, driver)) => {
                 let is_fallback =
                     settings.mode == SslMode::Prefer && !server.is_socket && !has_handshake.get();
-                return Ok(Session {
+                return Ok(OpenedConnection {
                     client,
                     driver,
                     fallback: is_fallback.then(|| fallback(server, reasons)),

@@ -337,7 +337,9 @@ impl Readers {
         &mut self,
         send: impl FnOnce() -> Result<Duration, Box<dyn Error>>,
     ) -> Result<(Vec<f64>, Vec<u8>), Box<dyn Error>> {
-        self.clients.iter_mut().for_each(|client| client.has_read = false);
+        for client in &mut self.clients {
+            client.has_read = false;
+        }
         let begun = send()?;
         let mut events = Vec::with_capacity(CLIENTS);
         let (mut delays, mut last) = (Vec::with_capacity(self.clients.len()), Vec::new());

@@ -410,8 +410,8 @@ impl Connection {
             _ => None,
         };
         IndexKeys {
-            first: due.filter(|_| self.failures == 0),
-            retry: due.filter(|_| self.failures > 0),
+            first: if self.failures == 0 { due } else { None },
+            retry: if self.failures > 0 { due } else { None },
             timeout: self.timeout(),
             in_flight: self.in_flight.map(|(id, _)| id),
             is_unmanaged: self.is_up() && self.ownership != Ownership::Managed,

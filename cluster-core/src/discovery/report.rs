@@ -210,7 +210,7 @@ impl Topology {
         for mut removal in removals {
             let is_unauthenticated = removal.take_unauthenticated();
             let (name, living) = (removal.name(), living(removal.name()));
-            // The end of an earlier start changes nothing while a later one lives.
+            // The end of an earlier incarnation changes nothing while a later one lives.
             let is_earlier = self.spec.has_heartbeats
                 && removal.incarnation().is_some_and(|it| Some(it) < living.incarnation);
             let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
@@ -272,9 +272,9 @@ impl Topology {
                 new.push(node);
                 continue;
             };
-            let is_same_start = node.incarnation() == known.node.incarnation();
+            let is_same_incarnation = node.incarnation() == known.node.incarnation();
             let is_stale = |at: &Instant| node.lease().is_some_and(|lease| now.instant < later(*at, lease));
-            known.dead_at = known.dead_at.filter(|at| is_same_start && is_stale(at));
+            known.dead_at = known.dead_at.filter(|at| is_same_incarnation && is_stale(at));
             if known.dead_at.is_some() {
                 continue;
             }

@@ -390,7 +390,7 @@ impl Topology {
     /// Returns the next deadline.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let due = self.expiry_due.into_iter().chain(self.removals.next_due()).min();
-        due.filter(|_| self.is_running())
+        if self.is_running() { due } else { None }
     }
 
     /// Finds the nodes that were not reported again in time.
@@ -414,7 +414,7 @@ impl Topology {
         changes
     }
 
-    /// Handles a node that its strategy reports as silent. A report about another start changes nothing.
+    /// Handles a node that its strategy reports as silent. A report about another incarnation changes nothing.
     pub(super) fn silence(&mut self, silent: &Node, now: Now) -> Option<NodeChange> {
         let is_meant = |known: &&mut ReportedNode| {
             known.absence() != Some(Absence::Silent)

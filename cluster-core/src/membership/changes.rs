@@ -8,7 +8,7 @@ use super::{
     Membership,
     cause::Cause,
     decision::{Decision, decide},
-    evidence::{Claim, Evidence, Probe},
+    evidence::{Claim, Evidence, ProbeStatus},
     record::Record,
 };
 use crate::{
@@ -150,11 +150,11 @@ impl Membership {
 
     /// Rule 9, when the failure detector stops watching a member: its last result replaces the last heartbeat.
     /// A rare heartbeat can be minutes old, and would keep a dead member up for minutes more.
-    fn hand_over_to_heartbeats(&mut self, name: &NodeName, last: Probe, now: Now) {
+    fn hand_over_to_heartbeats(&mut self, name: &NodeName, last: ProbeStatus, now: Now) {
         for topology in self.topologies.values_mut() {
             match last {
-                Probe::Alive { .. } => topology.renew_heartbeat(name, now.instant),
-                Probe::Dead { .. } => topology.expire_heartbeat(name, now),
+                ProbeStatus::Alive { .. } => topology.renew_heartbeat(name, now.instant),
+                ProbeStatus::Dead { .. } => topology.expire_heartbeat(name, now),
                 _ => {}
             }
         }
@@ -189,16 +189,17 @@ impl Membership {
         let evidence = self.evidence(node);
         let decision = evidence.as_ref().map(decide);
         let known = evidence.as_ref().zip(decision.as_ref());
-        let is_unmonitored = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
+        let depends_on_heartbeats = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
         let is_only_saved = self.records.get(node).is_some_and(Record::is_only_saved);
         let is_unconfirmed =
             known.is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up));
         let is_unwatched = known.is_some_and(|(it, decision)| {
-            matches!(it.probe, Probe::Unanswered | Probe::Lapsed) && decision.state == MemberState::Up
+            matches!(it.probe, ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart)
+                && decision.state == MemberState::Up
         });
         let is_recovering = evidence.as_ref().is_some_and(is_recovering);
         set(&mut self.overview.recovering, node, is_recovering);
-        set(&mut self.overview.unmonitored, node, is_unmonitored);
+        set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
         let has_expired = cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired);
@@ -292,15 +293,17 @@ impl Membership {
 
 /// Whether a member would be up without flap damping.
 fn is_recovering(evidence: &Evidence<'_>) -> bool {
-    evidence.probe == Probe::Alive { is_damped: true }
-        && decide(&Evidence { probe: Probe::Alive { is_damped: false }, ..evidence.clone() }).state
+    evidence.probe == ProbeStatus::Alive { is_damped: true }
+        && decide(&Evidence { probe: ProbeStatus::Alive { is_damped: false }, ..evidence.clone() }).state
             == MemberState::Up
 }
 
 /// Whether the record gives a reason to expect that an attempt to connect fails.
 fn is_impaired(record: &Record) -> bool {
-    matches!(record.probe(), Probe::Unanswered | Probe::Lapsed | Probe::Dead { .. })
-        || !record.description().is_none_or(Node::serves)
+    matches!(
+        record.probe(),
+        ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart | ProbeStatus::Dead { .. }
+    ) || !record.description().is_none_or(Node::serves)
 }
 
 /// Whether only its heartbeats can show that a member dies.
@@ -310,9 +313,11 @@ fn is_impaired(record: &Record) -> bool {
 fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
     evidence.sources.iter().any(|source| source.claim == Claim::Heartbeat)
         && match evidence.probe {
-            Probe::Unwatched | Probe::Unanswered => true,
-            Probe::Lapsed | Probe::Dead { .. } => decision.state == MemberState::Up,
-            Probe::Pending | Probe::Alive { .. } => false,
+            ProbeStatus::Disabled | ProbeStatus::Unanswered => true,
+            ProbeStatus::UnansweredSinceRestart | ProbeStatus::Dead { .. } => {
+                decision.state == MemberState::Up
+            }
+            ProbeStatus::Pending | ProbeStatus::Alive { .. } => false,
         }
 }
 

@@ -14,11 +14,11 @@ const DAMPED_MAX: Duration = Duration::from_secs(15);
 pub(super) struct Damping {
     /// Time when the member last became unreachable.
     lost_at: Option<Instant>,
-    state: State,
+    state: DampingState,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-enum State {
+enum DampingState {
     /// A flap leads to `Unreachable`.
     #[default]
     Off,
@@ -34,31 +34,31 @@ impl Damping {
     /// Handles a member that answered, and is unreachable now.
     pub(super) fn handle_loss(&mut self, now: Instant) {
         self.state = match self.state {
-            State::Answering { limit, .. } | State::Due { limit } => {
-                State::Unreachable { limit: Some(limit) }
+            DampingState::Answering { limit, .. } | DampingState::Due { limit } => {
+                DampingState::Unreachable { limit: Some(limit) }
             }
-            _ if self.is_recent(now) => State::Unreachable { limit: None },
-            _ => State::Off,
+            _ if self.is_recent(now) => DampingState::Unreachable { limit: None },
+            _ => DampingState::Off,
         };
         self.lost_at = Some(now);
     }
 
     pub(super) fn handle_answer(&mut self, now: Instant) {
-        if let State::Due { .. } = self.state {
-            self.state = State::Off;
-        } else if let State::Unreachable { limit } = self.state {
+        if let DampingState::Due { .. } = self.state {
+            self.state = DampingState::Off;
+        } else if let DampingState::Unreachable { limit } = self.state {
             let limit = limit.unwrap_or_else(|| later(now, DAMPED_MAX));
             let until = later(now, STABLE_AFTER).min(limit);
             let is_damped = self.is_recent(now) && now < until;
-            self.state = if is_damped { State::Answering { until, limit } } else { State::Off };
+            self.state = if is_damped { DampingState::Answering { until, limit } } else { DampingState::Off };
         }
     }
 
     /// Returns whether the member needs a new answer from now on.
     pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         match self.state {
-            State::Answering { until, limit } if until <= now => {
-                self.state = State::Due { limit };
+            DampingState::Answering { until, limit } if until <= now => {
+                self.state = DampingState::Due { limit };
                 true
             }
             _ => false,
@@ -67,13 +67,13 @@ impl Damping {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Answering { until, .. } => Some(until),
-            State::Off | State::Unreachable { .. } | State::Due { .. } => None,
+            DampingState::Answering { until, .. } => Some(until),
+            DampingState::Off | DampingState::Unreachable { .. } | DampingState::Due { .. } => None,
         }
     }
 
     pub(super) fn is_damped(&self) -> bool {
-        !matches!(self.state, State::Off)
+        !matches!(self.state, DampingState::Off)
     }
 
     fn is_recent(&self, now: Instant) -> bool {

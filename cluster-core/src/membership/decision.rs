@@ -3,7 +3,7 @@
 //! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them live. The node
 //! decides whether it serves.
 
-use super::evidence::{Claim, ConnectionEvidence, Evidence, Probe, Source};
+use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Source};
 use crate::{
     connections::{Reachability, Wanted},
     discovery::{Absence, FORGET_AFTER, Status},
@@ -84,7 +84,7 @@ fn state(
     let has_left = description.readiness == Readiness::Left;
     // A connection can be faster than the first answer, which shows whether the node serves.
     let is_awaited = if has_connector {
-        *probe == Probe::Pending && is_connected(evidence) && !is_sending(evidence)
+        *probe == ProbeStatus::Pending && is_connected(evidence) && !is_sending(evidence)
     } else {
         life == Life::Awaited
     };
@@ -119,21 +119,21 @@ pub(super) fn terminating() -> Reason {
 fn death(evidence: &Evidence<'_>) -> Option<Liveness> {
     match evidence.probe {
         // A connection outlasts a restart of the daemon.
-        Probe::Dead { liveness: Liveness::Stopped, .. }
+        ProbeStatus::Dead { liveness: Liveness::Stopped, .. }
             if evidence.description.readiness != Readiness::Left
                 && evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
         {
             None
         }
-        Probe::Dead { liveness, .. } => Some(liveness),
-        Probe::Alive { is_damped: true } => Some(Liveness::Unreachable),
+        ProbeStatus::Dead { liveness, .. } => Some(liveness),
+        ProbeStatus::Alive { is_damped: true } => Some(Liveness::Unreachable),
         _ => None,
     }
 }
 
 /// A damped member has one reason, whether it answers or not. So its flaps cause no events.
-fn death_reason(probe: Probe, death: Liveness) -> Option<Reason> {
-    if matches!(probe, Probe::Alive { is_damped: true } | Probe::Dead { is_damped: true, .. }) {
+fn death_reason(probe: ProbeStatus, death: Liveness) -> Option<Reason> {
+    if matches!(probe, ProbeStatus::Alive { is_damped: true } | ProbeStatus::Dead { is_damped: true, .. }) {
         let reason = "the failure detector could not reach its machine more than once within a minute";
         let help = "check its network; it is up again when it has answered for 10 s";
         return Some(ReasonCode::Unreachable.because(reason).with_help(help));
@@ -150,8 +150,8 @@ fn life(evidence: &Evidence<'_>, source: &Source<'_>) -> Life {
         (Claim::Listed | Claim::Heartbeat, None, _) => Life::Supported,
         _ if connection(evidence, source).is_some() => Life::Awaited,
         (_, Some(Absence::Silent), _) => Life::Unsupported,
-        (_, _, Probe::Pending) => Life::Awaited,
-        (Claim::Exists, ..) | (Claim::Heartbeat, _, Probe::Lapsed) => Life::Unsupported,
+        (_, _, ProbeStatus::Pending) => Life::Awaited,
+        (Claim::Exists, ..) | (Claim::Heartbeat, _, ProbeStatus::UnansweredSinceRestart) => Life::Unsupported,
         (Claim::Listed | Claim::Heartbeat, ..) => Life::Awaited,
     }
 }
@@ -159,7 +159,7 @@ fn life(evidence: &Evidence<'_>, source: &Source<'_>) -> Life {
 /// Returns the connection of a source, if it exists. A restored one counts until its node misses a probe.
 fn connection<'a>(evidence: &Evidence<'_>, source: &Source<'a>) -> Option<ConnectionEvidence<'a>> {
     let existing = source.connection.filter(|it| it.reachability == Reachability::Up);
-    existing.filter(|it| !(it.is_restored && evidence.probe == Probe::Lapsed))
+    existing.filter(|it| !(it.is_restored && evidence.probe == ProbeStatus::UnansweredSinceRestart))
 }
 
 fn is_connection_up(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
@@ -231,11 +231,12 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
         (_, Readiness::NotReady) if life != Life::Unsupported => Some("its daemon reports it as not ready"),
         _ => None,
     };
-    let unanswered = matches!(evidence.probe, Probe::Unanswered | Probe::Lapsed) && life == Life::Unsupported;
+    let unanswered = matches!(evidence.probe, ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart)
+        && life == Life::Unsupported;
     let reason = (source.connection.and_then(|it| it.reason.cloned()))
         .or_else(|| absence.map(|absence| absence.reason(&source.prune, removed_at.is_some())))
         .or_else(|| not_ready.map(|reason| ReasonCode::NotReady.because(reason)))
-        .or_else(|| Liveness::Unanswered.reason().filter(|_| unanswered));
+        .or_else(|| if unanswered { Liveness::Unanswered.reason() } else { None });
     let is_silent = absence == Some(Absence::Silent);
     SourceDecision { dial: dial(evidence, source), removed_at, is_silent, reason }
 }
@@ -271,7 +272,7 @@ fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
         (Absence::Silent, probe) if probe.answers() || is_connected(evidence) => None,
         _ if source.prune.never => None,
         (Absence::Silent, probe) => {
-            let dead_since = if let Probe::Dead { since, .. } = probe { Some(since) } else { None };
+            let dead_since = if let ProbeStatus::Dead { since, .. } = probe { Some(since) } else { None };
             let ends = evidence.sources.iter().filter_map(down_since).chain(dead_since).chain([since]);
             ends.max_by_key(|end| end.instant).map(|end| end.later(FORGET_AFTER))
         }

@@ -15,7 +15,7 @@ use crate::{
 pub(super) struct Evidence<'a> {
     /// Topologies that report the member, in the order of their names. There is at least one.
     pub(super) sources: Vec<Source<'a>>,
-    pub(super) probe: Probe,
+    pub(super) probe: ProbeStatus,
     /// Newest description of the node by itself. Without one, it is ready.
     pub(super) description: Service<'a>,
     /// State and reason so far. A new member is `discovered`.
@@ -63,24 +63,24 @@ pub(super) struct ConnectionEvidence<'a> {
     pub(super) reason: Option<&'a Reason>,
 }
 
-/// Result of the failure detector for the current start of a member.
+/// Result of the failure detector for the current incarnation of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Probe {
+pub(super) enum ProbeStatus {
     /// No topology of the member uses the failure detector.
-    Unwatched,
+    Disabled,
     /// The first probe has not ended.
     Pending,
     /// The member has never answered.
     Unanswered,
     /// The member answered before the restart of the daemon, and has not answered the first probe since.
-    Lapsed,
+    UnansweredSinceRestart,
     /// The member answers. If it `is_damped`, it was unreachable repeatedly, and is not stable yet.
     Alive { is_damped: bool },
     /// The member has stopped answering. If it `is_damped`, its next answer does not make it up.
     Dead { liveness: Liveness, since: Now, is_damped: bool },
 }
 
-impl Probe {
+impl ProbeStatus {
     pub(super) fn answers(self) -> bool {
         matches!(self, Self::Alive { .. })
     }

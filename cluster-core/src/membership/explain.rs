@@ -1,6 +1,6 @@
 //! Explanation of why a node is, or is not, in the cluster.
 
-use super::{Membership, evidence::Probe, record::Record};
+use super::{Membership, evidence::ProbeStatus, record::Record};
 use crate::{
     discovery::Absence,
     explanation::{Explanation, ReportDetails},
@@ -29,10 +29,10 @@ impl Membership {
         let (reported_by, connections): (Vec<_>, Vec<_>) = (reported_by.collect(), connections.collect());
         let is_known = member.is_some() || !(reported_by.is_empty() && connections.is_empty());
         let failure_detector = self.evidence(name).and_then(|evidence| match evidence.probe {
-            Probe::Unwatched | Probe::Pending => None,
-            Probe::Unanswered | Probe::Lapsed => Some(Liveness::Unanswered),
-            Probe::Alive { .. } => Some(Liveness::Alive),
-            Probe::Dead { liveness, .. } => Some(liveness),
+            ProbeStatus::Disabled | ProbeStatus::Pending => None,
+            ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart => Some(Liveness::Unanswered),
+            ProbeStatus::Alive { .. } => Some(Liveness::Alive),
+            ProbeStatus::Dead { liveness, .. } => Some(liveness),
         });
         let damped_until = self.records.get(name).and_then(Record::poll_timeout).map(|at| now.wall_at(at));
         is_known.then(|| Explanation {

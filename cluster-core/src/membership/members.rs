@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use super::{
     Membership,
     decision::{Decision, SourceDecision, terminating},
-    evidence::{Claim, ConnectionEvidence, Evidence, Probe, Service, Source},
+    evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source},
     origins,
     record::Record,
 };
@@ -34,7 +34,11 @@ impl Membership {
         let is_watched = self.reports(name).any(|(topology, _)| topology.spec().uses_failure_detector);
         (!sources.is_empty()).then(|| Evidence {
             sources,
-            probe: if is_watched { record.map_or(Probe::Pending, Record::probe) } else { Probe::Unwatched },
+            probe: if is_watched {
+                record.map_or(ProbeStatus::Pending, Record::probe)
+            } else {
+                ProbeStatus::Disabled
+            },
             description: record.and_then(Record::description).map(service).unwrap_or_default(),
             previous: old.map_or((MemberState::Discovered, None), |old| (old.state, old.reason.as_ref())),
             has_been_up: old.is_some_and(|old| old.has_been_up()),
@@ -63,7 +67,7 @@ impl Membership {
         self.connectors.get(&topology.spec().connector?)?.connections().get(node)
     }
 
-    /// Returns the addresses in a report. Those in the heartbeat of another start are not of the member.
+    /// Returns the addresses in a report. Those in the heartbeat of another incarnation are not of the member.
     pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
         let record = self.records.get(reported.node().name());
         let (description, is_overruled) =
@@ -82,16 +86,16 @@ impl Membership {
         let of_sources = self.reports(name).flat_map(|(_, reported)| self.addresses(reported));
         // A list often has no ports, which only the node knows.
         let has_heartbeats = self.reports(name).any(|(_, reported)| reported.is_heartbeat());
-        for address in
-            of_sources.chain(description.filter(|_| !has_heartbeats).into_iter().flat_map(Node::addresses))
-        {
+        let answer = if has_heartbeats { None } else { description };
+        for address in of_sources.chain(answer.into_iter().flat_map(Node::addresses)) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
         // For an attribute and for the incarnation, the first topology by name takes precedence.
-        let reported = self.reports(name).map(|(_, reported)| {
-            description.filter(|_| reported.is_heartbeat()).unwrap_or_else(|| reported.node())
+        let reported = self.reports(name).map(|(_, reported)| match description {
+            Some(description) if reported.is_heartbeat() => description,
+            _ => reported.node(),
         });
         let nodes: Vec<_> = reported.chain(description).collect();
         let topologies = self.reports(name).zip(decision.sources);

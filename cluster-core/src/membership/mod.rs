@@ -458,11 +458,9 @@ impl Membership {
         now: Now,
     ) {
         for (node, ConnectionChange { reason, has_failed, has_handshake }) in changes {
-            self.records
-                .get_mut(&node)
-                .filter(|_| has_handshake)
-                .into_iter()
-                .for_each(Record::handle_handshake);
+            if has_handshake && let Some(record) = self.records.get_mut(&node) {
+                record.handle_handshake();
+            }
             let mut topologies =
                 self.topologies.iter().filter(|(_, topology)| topology.spec().connector == Some(id));
             let topology = topologies.find(|(_, topology)| topology.get(&node).is_some());
@@ -553,7 +551,7 @@ impl Membership {
     /// heartbeats can be rare.
     #[must_use]
     pub fn is_monitored(&self) -> bool {
-        self.overview.unmonitored.is_empty()
+        self.overview.needing_heartbeats.is_empty()
             && self.topologies.values().any(|topology| topology.spec().uses_failure_detector)
     }
 

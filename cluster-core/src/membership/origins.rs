@@ -48,5 +48,8 @@ pub(super) fn described(member: &Member, is_listed: bool) -> Node {
 fn node(member: &Member, addresses: &[String], has_attribute: impl Fn(&str) -> bool) -> Node {
     let node = addresses.iter().fold(Node::new(member.name.clone()), |node, at| node.address(at));
     let node = node.with_attributes(member.attributes.iter().filter(|(key, _)| has_attribute(key)));
-    member.incarnation.into_iter().fold(node, Node::with_incarnation)
+    match member.incarnation {
+        Some(incarnation) => node.with_incarnation(incarnation),
+        None => node,
+    }
 }

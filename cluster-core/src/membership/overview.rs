@@ -19,7 +19,7 @@ pub(super) struct Overview {
     /// See [`Snapshot::recovering`](crate::Snapshot::recovering).
     pub(super) recovering: OrdSet<NodeName>,
     /// Members that only their heartbeats can show as dead.
-    pub(super) unmonitored: OrdSet<NodeName>,
+    pub(super) needing_heartbeats: OrdSet<NodeName>,
     pub(super) isolation: Isolation,
 }
 

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{damping::Damping, evidence::Probe};
+use super::{damping::Damping, evidence::ProbeStatus};
 use crate::{
     discovery::{Living, ReportedNode},
     member::Member,
@@ -17,9 +17,9 @@ use crate::{
     time::{Now, later},
 };
 
-/// Time after a restart of the daemon in which the saved start of a member takes precedence over an earlier one.
-/// Gossip waits as long for a start that has become silent.
-const SAVED_START_MAX: Duration = Duration::from_secs(10);
+/// Time after a restart of the daemon in which the saved incarnation of a member takes precedence over an earlier one.
+/// Gossip waits as long for an incarnation that has become silent.
+const SAVED_INCARNATION_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Record {
@@ -27,14 +27,14 @@ pub(super) struct Record {
     description: Option<Node>,
     /// Description in the heartbeats, while they arrive.
     heartbeat: Option<Node>,
-    /// Description in the answers to the failure detector, while they arrive. They may be of another start.
+    /// Description in the answers to the failure detector, while they arrive. They may be of another incarnation.
     answer: Option<Node>,
-    /// Last result of the failure detector for the start in `description`, unless that start answers.
+    /// Last result of the failure detector for the incarnation in `description`, unless that incarnation answers.
     last: LastResult,
     damping: Damping,
-    /// Until when the start from before a restart of the daemon counts as living.
+    /// Until when the incarnation from before a restart of the daemon counts as living.
     saved_until: Option<Instant>,
-    /// Whether the heartbeats are ignored until then, because they come from an earlier start, or from a third node.
+    /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation, or from a third node.
     ignores_heartbeats: bool,
     /// See [`SavedEvidence::unreachable_hosts`](crate::SavedEvidence::unreachable_hosts).
     pub(super) unreachable_hosts: Arc<[IpAddr]>,
@@ -45,10 +45,10 @@ enum LastResult {
     #[default]
     None,
     Unanswered,
-    /// The start has answered, in this run of the daemon or in the previous one.
+    /// The incarnation has answered, in this run of the daemon or in the previous one.
     Answered,
     /// It has not answered the first probe after that.
-    Lapsed,
+    UnansweredSinceRestart,
     Dead {
         liveness: Liveness,
         since: Now,
@@ -64,7 +64,7 @@ impl Record {
             None if saved.evidence.answered => LastResult::Answered,
             None => LastResult::None,
         };
-        let saved_until = saved.is_up().then(|| later(now.instant, SAVED_START_MAX));
+        let saved_until = saved.is_up().then(|| later(now.instant, SAVED_INCARNATION_MAX));
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
         record.unreachable_hosts.clone_from(&saved.evidence.unreachable_hosts);
         if codes.any(|code| code == ReasonCode::Unanswered) {
@@ -79,8 +79,8 @@ impl Record {
 
     /// Chooses the newest description. `heartbeat` is the one in the current heartbeats.
     ///
-    /// The failure detector is the better carrier: it repairs lost changes, and finds the end of a start
-    /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later start.
+    /// The failure detector is the better carrier: it repairs lost changes, and finds the end of an incarnation
+    /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later incarnation.
     /// Each carrier has already chosen between starts that overlap (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
         // A later incarnation may be real, as after a rollback. So it counts as new when the answers have ended.
@@ -97,11 +97,11 @@ impl Record {
         };
         self.ignores_heartbeats =
             self.saved_until.is_some() && heartbeat.is_some_and(|it| is_earlier(it) || is_second_hand(it));
-        let heartbeat = heartbeat.filter(|_| !self.ignores_heartbeats);
+        let heartbeat = if self.ignores_heartbeats { None } else { heartbeat };
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
-        let current = heartbeat.filter(|_| has_changed || self.heartbeat == self.description);
-        // The last heartbeat of a dead start does not keep out an earlier one that answers (rule 8).
+        let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
+        // The last heartbeat of a dead incarnation does not keep out an earlier one that answers (rule 8).
         let is_dead = matches!(self.last, LastResult::Dead { .. }) && !has_changed;
         match (self.answer.clone(), current) {
             (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() && !is_dead => {
@@ -118,7 +118,7 @@ impl Record {
         }
     }
 
-    /// Replaces the description. The results for one start do not apply to another one.
+    /// Replaces the description. The results for one incarnation do not apply to another one.
     fn adopt(&mut self, description: Node) {
         if self.description.is_some() && self.incarnation() != description.incarnation() {
             self.damping = Damping::default();
@@ -144,7 +144,7 @@ impl Record {
                 self.answer = Some(answer);
                 self.damping.handle_answer(now.instant);
             }
-            // The heartbeats come from another start, which may have no failure detector.
+            // The heartbeats come from another incarnation, which may have no failure detector.
             Observation::Dead { incarnation, .. }
                 if self.heartbeat == self.description
                     && self.heartbeat.is_some()
@@ -165,7 +165,7 @@ impl Record {
         }
     }
 
-    /// Handles a new connection. A start that has left and ended opens none, so a later one runs without a daemon.
+    /// Handles a new connection. An incarnation that has left and ended opens none, so a later one runs without a daemon.
     pub(super) fn handle_handshake(&mut self) {
         let has_ended = matches!(self.last, LastResult::Dead { .. }) && self.heartbeat.is_none();
         self.description.take_if(|description| has_ended && description.has_left());
@@ -174,7 +174,7 @@ impl Record {
     fn handle_unanswered(&mut self) {
         self.last = match self.last {
             LastResult::None => LastResult::Unanswered,
-            LastResult::Answered => LastResult::Lapsed,
+            LastResult::Answered => LastResult::UnansweredSinceRestart,
             last => last,
         };
     }
@@ -207,30 +207,30 @@ impl Record {
         self.damping.handle_timeout(now)
     }
 
-    /// Returns when the damping of the member ends, or an earlier start replaces the saved one.
+    /// Returns when the damping of the member ends, or an earlier incarnation replaces the saved one.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let saved_until = self.saved_until.filter(|_| self.ignores_heartbeats);
+        let saved_until = if self.ignores_heartbeats { self.saved_until } else { None };
         self.damping.poll_timeout().into_iter().chain(saved_until).min()
     }
 
     /// Returns the result of the failure detector for a member that it watches.
-    pub(super) fn probe(&self) -> Probe {
+    pub(super) fn probe(&self) -> ProbeStatus {
         let is_damped = self.damping.is_damped();
         match self.last {
-            _ if self.answers() => Probe::Alive { is_damped },
-            LastResult::None | LastResult::Answered => Probe::Pending,
-            LastResult::Unanswered => Probe::Unanswered,
-            LastResult::Lapsed => Probe::Lapsed,
-            LastResult::Dead { liveness, since } => Probe::Dead { liveness, since, is_damped },
+            _ if self.answers() => ProbeStatus::Alive { is_damped },
+            LastResult::None | LastResult::Answered => ProbeStatus::Pending,
+            LastResult::Unanswered => ProbeStatus::Unanswered,
+            LastResult::UnansweredSinceRestart => ProbeStatus::UnansweredSinceRestart,
+            LastResult::Dead { liveness, since } => ProbeStatus::Dead { liveness, since, is_damped },
         }
     }
 
-    /// Whether only the saved state supports this start, although heartbeats arrive.
+    /// Whether only the saved state supports this incarnation, although heartbeats arrive.
     pub(super) fn is_only_saved(&self) -> bool {
         self.ignores_heartbeats && !self.answers()
     }
 
-    /// Whether the current start has answered the failure detector at some time.
+    /// Whether the current incarnation has answered the failure detector at some time.
     pub(super) fn has_answered(&self) -> bool {
         !matches!(self.last, LastResult::None | LastResult::Unanswered)
     }

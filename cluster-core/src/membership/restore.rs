@@ -8,7 +8,6 @@ use crate::{
     connections::Recovery,
     member::{Member, MemberTopology},
     name::TopologyName,
-    node::Node,
     time::Now,
 };
 
@@ -69,11 +68,10 @@ impl Membership {
             }
         }
         let saved = &member.evidence;
-        let description = saved
-            .failure
-            .as_deref()
-            .into_iter()
-            .fold(origins::described(member, is_listed), Node::with_failure);
+        let mut description = origins::described(member, is_listed);
+        if let Some(failure) = &saved.failure {
+            description = description.with_failure(failure);
+        }
         let record = Record::restore(member, description.with_readiness(saved.readiness), now);
         self.records.insert(member.name.clone(), record);
     }

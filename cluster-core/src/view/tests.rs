@@ -12,7 +12,9 @@ fn node(name: &str, zone: &str) -> Node {
 
 fn encoded<'a>(nodes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    nodes.into_iter().for_each(|(name, zone)| node(name, zone).encode(&mut bytes));
+    for (name, zone) in nodes {
+        node(name, zone).encode(&mut bytes);
+    }
     bytes
 }
 
@@ -97,7 +99,7 @@ proptest! {
             *place.get_mut(&mut bytes) = byte;
         }
         if let Ok(list) = NodeList::parse(bytes) {
-            list.iter().for_each(|record| drop(record.to_node()));
+            for record in list.iter() { drop(record.to_node()); }
             let same = NodeList::parse(list.as_bytes().to_vec()).unwrap();
             assert_eq!(same, list);
         }

@@ -224,7 +224,9 @@ fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session
     assert!(pair.is_connected());
     for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {
         let absent = Endpoint::udp((Ipv4Addr::new(10, 1, 0, 1), port).into());
-        pair.daemons.iter_mut().for_each(|daemon| daemon.send(absent, b"ping", pair.now));
+        for daemon in &mut pair.daemons {
+            daemon.send(absent, b"ping", pair.now);
+        }
         let (_, initiation) = pair.daemons[0].poll_transmit().unwrap();
         assert_eq!(pair.receive(1, &initiation), Ok(None));
     }

@@ -113,7 +113,7 @@ impl Guard {
         if names == *self.participants.connected() {
             return;
         }
-        // A new connection may lead to a later start without a guard, so its daemon must answer again.
+        // A new connection may lead to a later incarnation without a guard, so its daemon must answer again.
         for id in names.difference(self.participants.connected()).map(NodeId::of) {
             if let Some(peer) = detector.peers.get_mut(id) {
                 peer.is_reconnected |= peer.is_alive() && peer.is_guarded;
@@ -187,7 +187,10 @@ impl Guard {
     pub fn handle_test(&mut self, detector: &mut Detector, test: Option<ConnectionTest>, now: Instant) {
         let Some((began, requests)) = self.test.take() else { return };
         // After a pause of the node, its result describes the time before the pause.
-        let Some(test) = test.filter(|_| now <= began + poll_time(detector)) else { return };
+        if now > began + poll_time(detector) {
+            return;
+        }
+        let Some(test) = test else { return };
         self.vote.follow(detector, is_cut_off(detector, now), now);
         let ballot = self.vote.ballot(detector, &test, now);
         let summary = Summary { group: ballot.group, clearance: gate::clearance(&detector.peers, &test) };
@@ -217,9 +220,9 @@ impl Guard {
         self.end_poll(detector, now);
         self.start_poll(detector, now);
         if let Some(poll) = &mut self.poll {
-            let voters = detector.peers.guarded().filter(|_| poll.is_vote);
+            let voters = if poll.is_vote { detector.peers.guarded().collect() } else { Vec::new() };
             let request = GuardMessage::Request { poll: poll.number, is_vote: poll.is_vote };
-            let new = poll.add(voters.chain(self.gate.targets(&detector.peers)).collect());
+            let new = poll.add(voters.into_iter().chain(self.gate.targets(&detector.peers)).collect());
             broadcast(detector, &new, request);
         }
         if self.test.is_none() && !self.waiting.is_empty() {
@@ -234,7 +237,7 @@ impl Guard {
     #[must_use]
     pub fn poll_timeout(&self, detector: &Detector) -> Option<Instant> {
         let is_voting = self.poll.as_ref().is_some_and(|poll| poll.is_vote);
-        let vote_at = self.vote_at(detector).filter(|_| !is_voting);
+        let vote_at = if is_voting { None } else { self.vote_at(detector) };
         let deadline = self.poll.as_ref().map(|poll| poll.deadline);
         [vote_at, deadline, self.resumes_at, self.gate.poll_timeout()].into_iter().flatten().min()
     }

@@ -117,7 +117,8 @@ impl Vote {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
         };
         let (closing, voters): (Vec<_>, Vec<_>) = test.connected.iter().cloned().partition(is_closing);
-        let group = Group::of(voters.iter().filter(|_| !has_veto).map(NodeId::of).chain([detector.id]));
+        let others = if has_veto { &[] } else { voters.as_slice() };
+        let group = Group::of(others.iter().map(NodeId::of).chain([detector.id]));
         let ballot = Ballot { closing, voters, group };
         if ballot.closing.is_empty() {
             self.cast.take_if(|earlier| earlier.group == group);

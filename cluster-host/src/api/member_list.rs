@@ -17,7 +17,7 @@ use super::response::CHUNK_BYTES;
 
 /// The members of a snapshot between a beginning and an end.
 pub(super) struct MemberList {
-    format: Format,
+    format: ListFormat,
     /// Text before the first member, until it is written.
     head: Vec<u8>,
     snapshot: Snapshot,
@@ -27,7 +27,7 @@ pub(super) struct MemberList {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Format {
+enum ListFormat {
     /// JSON objects, separated by commas.
     Json,
     /// One line `STATE NAME` per member.
@@ -50,7 +50,7 @@ impl MemberList {
 
     /// Creates a list with one line per member.
     pub(super) fn text(snapshot: Snapshot) -> Self {
-        Self { format: Format::Text, head: Vec::new(), snapshot, last: None, tail: Vec::new() }
+        Self { format: ListFormat::Text, head: Vec::new(), snapshot, last: None, tail: Vec::new() }
     }
 
     /// Creates a server-sent event with all members.
@@ -69,7 +69,7 @@ impl MemberList {
         // The first match is the key: quotes inside of strings are escaped.
         let (head, tail) = text.split_once(MEMBERS).unwrap_or((&text, ""));
         let head = [head, MEMBERS].concat().into_bytes();
-        Self { format: Format::Json, head, snapshot, last: None, tail: tail.as_bytes().to_vec() }
+        Self { format: ListFormat::Json, head, snapshot, last: None, tail: tail.as_bytes().to_vec() }
     }
 
     pub(super) fn revision(&self) -> u64 {
@@ -106,7 +106,7 @@ impl MemberList {
     }
 }
 
-impl Format {
+impl ListFormat {
     fn write(self, chunk: &mut Vec<u8>, member: &Member, is_first: bool) -> io::Result<()> {
         match self {
             Self::Json => {

@@ -137,7 +137,9 @@ fn print_text(
     match checked {
         Ok(loaded) => {
             #[expect(clippy::print_stderr, reason = "the standard output has only the result")]
-            config::warnings(loaded).iter().for_each(|warning| eprintln!("{}", render(warning)));
+            for warning in &config::warnings(loaded) {
+                eprintln!("{}", render(warning));
+            }
             writeln!(out, "ok: {}", Summary::of(&loaded.config))?;
         }
         Err(errors) => {

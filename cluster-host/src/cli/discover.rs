@@ -5,7 +5,7 @@ mod show;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::{Result, anyhow};
-use cluster_plugin::{Plugin, Probe, ProbeResult, open_plugin};
+use cluster_plugin::{DryRun, DryRunResult, Plugin, open_plugin};
 use cluster_sdk::{ConfigDuration, ExportKind, LocalNode, host::PluginError};
 use serde_json::{Map, Value};
 
@@ -73,7 +73,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
         }
     };
     let plugin = open_plugin(&registry, source, &IsolationConfig::ByPlugin, &config)?;
-    match probe(args, &*plugin, config) {
+    match dry_run(args, &*plugin, config) {
         Ok(result) => show(args, &result, out),
         Err(error) => match error.downcast::<PluginError>() {
             Ok(PluginError::Config(errors)) => {
@@ -88,7 +88,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
     }
 }
 
-fn probe(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<ProbeResult> {
+fn dry_run(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<DryRunResult> {
     // The start of a plugin process returns errors of the options only as one string. `validate` returns all
     // of them.
     let local = LocalNode::default().with_cluster(args.cluster.clone());
@@ -97,11 +97,11 @@ fn probe(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<Prob
         return Err(PluginError::Config(errors).into());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let probe = Probe::new(ExportKind::Strategy, &args.name, config, &args.name, local);
-    Ok(runtime.block_on(probe.run(plugin, args.timeout.get()))?)
+    let dry_run = DryRun::new(ExportKind::Strategy, &args.name, config, &args.name, local);
+    Ok(runtime.block_on(dry_run.run(plugin, args.timeout.get()))?)
 }
 
-fn show(args: &DiscoverArgs, result: &ProbeResult, out: &mut dyn Write) -> Result<ExitCode> {
+fn show(args: &DiscoverArgs, result: &DryRunResult, out: &mut dyn Write) -> Result<ExitCode> {
     let Some(view) = &result.discovered else {
         let reason = result.reason().map(|reason| show::reason(&reason));
         print_error(&reason.unwrap_or_else(|| format!("{}: no view within {}", args.name, args.timeout)));

@@ -156,7 +156,10 @@ pub(super) fn nearest<'a>(name: &str, members: impl Iterator<Item = &'a str>) ->
     let whole = name.contains('@');
     let similarity = |member: &str| {
         // A name without a host is compared with both parts of each member.
-        let halves = member.split_once('@').filter(|_| !whole).unwrap_or((member, member));
+        let halves = match member.split_once('@') {
+            Some(halves) if !whole => halves,
+            _ => (member, member),
+        };
         strsim::jaro_winkler(name, halves.0).max(strsim::jaro_winkler(name, halves.1))
     };
     let mut similar: Vec<(f64, &str)> = members.map(|member| (similarity(member), member)).collect();
@@ -258,7 +261,7 @@ fn summary(known: &Explanation, now: SystemTime) -> String {
         MemberState::Up => (connected_by(known), String::new()),
         _ => (String::new(), next_attempt(&known.connections, now)),
     };
-    let failure = known.connections.iter().filter(|_| member.state != MemberState::Up).find_map(last_failure);
+    let failure = if member.is_up() { None } else { known.connections.iter().find_map(last_failure) };
     let reason = member.reason.as_ref().or(failure).map(|reason| format!(": {reason}")).unwrap_or_default();
     format!("{}{this} has been {} for {long}{never}{source}{reason}{next}.", known.name, member.state)
 }

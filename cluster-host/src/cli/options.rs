@@ -167,7 +167,8 @@ fn forms(option: SchemaNode<'_>) -> Vec<SchemaNode<'_>> {
 
 fn only<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
     let mut items = items.into_iter();
-    items.next().filter(|_| items.next().is_none())
+    let first = items.next()?;
+    items.next().is_none().then_some(first)
 }
 
 /// Returns the first paragraph of the description of an option or its type, and the meaning of each possible

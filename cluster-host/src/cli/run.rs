@@ -246,7 +246,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     );
     let mut parent_exit = args.stdio.then(|| stdio::follow(host.handle())).transpose()?;
     // With `--stdio`, systemd supervises the parent process, not this one.
-    let socket = std::env::var_os("NOTIFY_SOCKET").filter(|_| !args.stdio);
+    let socket = if args.stdio { None } else { std::env::var_os("NOTIFY_SOCKET") };
     let notifier = Arc::new(SystemdNotifier::new(socket, sd_notify::watchdog_enabled()));
     notifier.ready(host.handle()).await;
     let (follower, handle) = (Arc::clone(&notifier), host.handle().clone());

@@ -190,7 +190,9 @@ async fn unhealthy(
 ) -> Result<Vec<UnhealthyTopology>, ClientError> {
     let mut topologies = client.topologies().await?.topologies;
     topologies.retain(|found| topology.is_none_or(|name| found.name == *name));
-    if let Some(name) = topology.filter(|_| topologies.is_empty()) {
+    if let Some(name) = topology
+        && topologies.is_empty()
+    {
         let (name, health) = (name.to_string(), "does not exist".to_owned());
         return Ok(vec![UnhealthyTopology { name, health, reason: None }]);
     }

@@ -262,8 +262,11 @@ impl ClusterView {
         let mut named: Vec<&Topology> = self.topologies.iter().collect();
         named.sort_by_key(|topology| topology.status.health == Health::Running);
         let topologies = named.iter().take(TOPOLOGIES_NAMED_MAX).map(|topology| {
-            let reason =
-                topology.status.reason.as_ref().filter(|_| topology.status.health != Health::Running);
+            let reason = if topology.status.health == Health::Running {
+                None
+            } else {
+                topology.status.reason.as_ref()
+            };
             let reason = reason.map(|reason| format!(": {}", headline(reason.message()))).unwrap_or_default();
             format!("{} {}{reason}", topology.name, colour.word(topology.status.health.as_str()))
         });

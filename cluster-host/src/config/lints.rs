@@ -92,7 +92,9 @@ fn warn_about_hooks(config: &Config, mut warn: impl FnMut(&str, String, &str)) {
         (true, None) if node.is_none() => Some("set `directory` in [state]"),
         (true, _) => None,
     };
-    if let Some(help) = help.filter(|_| hooks.iter().any(|hook| hook.debounce.is_none())) {
+    if let Some(help) = help
+        && hooks.iter().any(|hook| hook.debounce.is_none())
+    {
         let message = "after a restart of the daemon, hooks miss the events that were not delivered";
         warn("on_event", message.to_owned(), help);
     }

@@ -233,13 +233,16 @@ impl ConfigParser {
         if self.is_valid("api") {
             self.report("api", config.api.errors());
         }
-        if let Some(dns) = config.dns.as_ref().filter(|_| self.is_valid("dns")) {
+        if let Some(dns) = &config.dns
+            && self.is_valid("dns")
+        {
             self.report("dns", dns.errors());
         }
         if self.is_valid("node") {
             self.report("node", config.node_errors());
         }
-        if let Some(detector) = config.failure_detector.as_ref().filter(|_| self.is_valid("failure_detector"))
+        if let Some(detector) = &config.failure_detector
+            && self.is_valid("failure_detector")
         {
             self.report("failure_detector", detector.errors());
         }
@@ -345,7 +348,9 @@ impl ConfigParser {
 /// Lets the relative files of a secret, or of a list of secrets, start at a directory.
 fn resolve_files(secret: &mut Value, directory: &Path) {
     if let Value::Array(secrets) = secret {
-        secrets.iter_mut().for_each(|secret| resolve_files(secret, directory));
+        for secret in secrets.iter_mut() {
+            resolve_files(secret, directory);
+        }
     } else if let Some(Value::String(file)) = secret.get_mut("file")
         && !file.is_empty()
     {

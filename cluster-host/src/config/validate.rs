@@ -200,10 +200,10 @@ impl Validator<'_> {
 fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
     let uses_cookie = topology.strategy == "authenticated_gossip" && topology.config.get("secret").is_none();
     let differs = |option: &&str| topology.config.get(option) != connector.config.get(option);
-    ["cookie_file", "cookie_env"]
-        .into_iter()
-        .find(differs)
-        .filter(|_| uses_cookie && connector.name == "erlang")
+    if !uses_cookie || connector.name != "erlang" {
+        return None;
+    }
+    ["cookie_file", "cookie_env"].into_iter().find(differs)
 }
 
 /// Returns why a plugin cannot be loaded, and how to fix it.

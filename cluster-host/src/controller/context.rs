@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{local_node::LocalNodeTracker, mailbox::Mailbox};
-use crate::status::{Counters, HostStatus, Readiness};
+use crate::status::{Counters, HostStatus, ReadinessCheck};
 
 /// State that the controller shares with its instances.
 #[derive(Debug, Clone)]
@@ -11,7 +11,7 @@ pub(crate) struct Context {
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) status: Arc<HostStatus>,
     pub(crate) local_node: LocalNodeTracker,
-    pub(crate) readiness: Arc<Readiness>,
+    pub(crate) readiness: Arc<ReadinessCheck>,
     pub(crate) meters: Arc<Counters>,
     /// Address of the API, if it is served.
     pub(crate) api: Option<cluster_client::Address>,

@@ -8,7 +8,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{Completeness, EventLog, Member, NodeName, Snapshot, TopologyName};
-use cluster_plugin::{Discovered, Probe};
+use cluster_plugin::{Discovered, DryRun};
 use cluster_sdk::{ExportKind, LocalNode};
 use futures_util::future::join_all;
 
@@ -67,8 +67,8 @@ async fn discover(
 ) -> Result<Discovered, String> {
     let config = topology.config.config.to_value();
     let label = format!("dry run of {name}");
-    let probe = Probe::new(ExportKind::Strategy, &topology.config.strategy, config, &label, local);
-    let result = probe.run(&*topology.plugin.plugin, PREVIEW_MAX).await;
+    let dry_run = DryRun::new(ExportKind::Strategy, &topology.config.strategy, config, &label, local);
+    let result = dry_run.run(&*topology.plugin.plugin, PREVIEW_MAX).await;
     let result = result.map_err(|error| format!("cannot start the strategy: {error}"))?;
     let reason = result.reason().map(|reason| reason.to_string());
     result

@@ -155,7 +155,8 @@ impl LocalNodeTracker {
     /// Handles the end of the application. Unless that `is_certain`, the attributes stay.
     fn handle_end(&mut self, is_certain: bool) {
         if self.run == Run::Running {
-            self.run = Run::Ended { stale: self.overrides.keys().filter(|_| is_certain).cloned().collect() };
+            let stale = if is_certain { self.overrides.keys().cloned().collect() } else { BTreeSet::new() };
+            self.run = Run::Ended { stale };
         }
     }
 
@@ -320,9 +321,11 @@ impl LocalNodeTracker {
     /// Returns the local node for the failure detector, once its name and the result of its check are known.
     pub(super) fn description(&self) -> Option<Description> {
         // Before the first report of a connector, the incarnation of the node is unknown.
+        if matches!(self.check, CheckState::Pending { .. }) {
+            return None;
+        }
         let node =
-            if self.awaited.is_empty() || self.is_up() { self.node() } else { self.local.description() };
-        let node = node.filter(|_| !matches!(self.check, CheckState::Pending { .. }))?;
+            if self.awaited.is_empty() || self.is_up() { self.node()? } else { self.local.description()? };
         let node = if self.local.present { node } else { node.with_not_ready() };
         let mut description = Description::new(node, self.is_checked_sidecar());
         description.is_frozen = self.is_frozen();
@@ -341,11 +344,14 @@ impl LocalNodeTracker {
             LocalReport::Down(reason) => Some(reason.clone()),
             _ => None,
         });
-        of_connectors.filter(|_| !self.is_up()).or_else(|| match &self.check {
+        if of_connectors.is_some() && !self.is_up() {
+            return of_connectors;
+        }
+        match &self.check {
             CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
             CheckState::Done(result) => result.clone().err(),
             CheckState::Unconfigured | CheckState::Pending { was_up: true } => None,
-        })
+        }
     }
 
     /// Returns the reason with which strategies are stopped when the daemon ends. The node leaves if it ends

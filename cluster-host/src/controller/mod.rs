@@ -384,7 +384,9 @@ impl Controller {
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
         self.membership.set_runtime_changes(tracker.runtime_attributes(), tracker.ended());
-        self.checker.iter().for_each(|checker| checker.set_draining(tracker.draining()));
+        if let Some(checker) = &self.checker {
+            checker.set_draining(tracker.draining());
+        }
         let presence = tracker.absence().map_or(Ok(()), Err);
         // A node that ended is shown as down before its description changes. A node that started is shown as
         // up after that. So the description always belongs to the state that is shown.

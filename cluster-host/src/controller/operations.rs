@@ -60,7 +60,10 @@ impl Controller {
             Effect::Disconnect { node, deadline, .. } => (Operation::Disconnect(node), deadline),
             Effect::List { deadline, .. } => (Operation::List, deadline),
             Effect::Cancel { .. } => {
-                return running.into_iter().for_each(|(plugin, _)| plugin.cancel(operation.0));
+                if let Some((plugin, _)) = running {
+                    plugin.cancel(operation.0);
+                }
+                return;
             }
         };
         let submitted = permission.and_then(|()| {

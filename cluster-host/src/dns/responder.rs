@@ -20,7 +20,7 @@ use tracing::warn;
 use super::{
     directory::{Directory, Found, Instance},
     serial::Serial,
-    subject::{Subject, address_label},
+    subject::{QuerySubject, address_label},
 };
 use crate::{config::DnsConfig, status::counters::QueryResult};
 
@@ -129,10 +129,10 @@ impl Responder {
         }
         let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
         let name = Vec::from_iter(labels.map(String::from_utf8_lossy)).join(".").to_ascii_lowercase();
-        let found = match Subject::parse(&name) {
+        let found = match QuerySubject::parse(&name) {
             None => Some(Found::Nothing),
             // `PgBouncer` takes a name without its first label for the zone, and resolves it when the serial changes.
-            Some(Subject::Apex | Subject::Parent | Subject::Service(_))
+            Some(QuerySubject::Apex | QuerySubject::Parent | QuerySubject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
                 let serial = self
@@ -143,15 +143,15 @@ impl Responder {
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }
-            Some(Subject::Service(service)) => Some(directory.service(&service)),
-            Some(Subject::Node(label)) => Some(directory.node(&label)),
-            Some(Subject::Address(ip)) => {
+            Some(QuerySubject::Service(service)) => Some(directory.service(&service)),
+            Some(QuerySubject::Node(label)) => Some(directory.node(&label)),
+            Some(QuerySubject::Address(ip)) => {
                 response
                     .answers
                     .extend(is_of_type(ip, query.query_type).then(|| address_record(&query.name, ip)));
                 None
             }
-            Some(Subject::Apex | Subject::Parent) => None,
+            Some(QuerySubject::Apex | QuerySubject::Parent) => None,
         };
         let code = match found {
             Some(Found::Unknown) => return ResponseCode::ServFail,

@@ -51,7 +51,7 @@ pub(crate) struct DnsServer {
 }
 
 /// State that all queries share.
-struct Shared {
+struct ServerState {
     responder: Responder,
     log: EventLog,
     hosts: Hosts,
@@ -85,7 +85,7 @@ impl DnsServer {
     ) -> io::Result<()> {
         let (sender, ended) = oneshot::channel();
         let Self { udp, tcp, responder } = self;
-        let shared = Arc::new(Shared { responder, log, hosts: Hosts::default(), counters });
+        let shared = Arc::new(ServerState { responder, log, hosts: Hosts::default(), counters });
         let run = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let result = runtime.block_on(async {
@@ -116,7 +116,7 @@ impl DnsServer {
     }
 }
 
-impl Shared {
+impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         self.counters.serves_endpoints.store(true, Relaxed);
         let (_, snapshot) = self.log.snapshot();
@@ -127,7 +127,7 @@ impl Shared {
     }
 }
 
-async fn serve_udp(socket: UdpSocket, shared: Arc<Shared>) {
+async fn serve_udp(socket: UdpSocket, shared: Arc<ServerState>) {
     let mut buffer = [0; QUERY_BYTES_MAX];
     let own_ip = socket.local_addr().ok().map(|address| address.ip());
     loop {
@@ -145,7 +145,7 @@ async fn serve_udp(socket: UdpSocket, shared: Arc<Shared>) {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, shared: Arc<Shared>) {
+async fn serve_tcp(listener: TcpListener, shared: Arc<ServerState>) {
     let mut connections = VecDeque::<JoinHandle<io::Result<()>>>::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -173,7 +173,7 @@ async fn serve_tcp(listener: TcpListener, shared: Arc<Shared>) {
 }
 
 /// Answers one query of a connection. Each message follows its length (RFC 1035, section 4.2.2).
-async fn exchange(stream: &mut TcpStream, shared: &Shared) -> io::Result<()> {
+async fn exchange(stream: &mut TcpStream, shared: &ServerState) -> io::Result<()> {
     let mut buffer = [0; QUERY_BYTES_MAX];
     let query = buffer.get_mut(..stream.read_u16().await?.into()).unwrap_or_default();
     stream.read_exact(query).await?;

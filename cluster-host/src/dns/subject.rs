@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The thing that a name stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(super) enum QuerySubject {
     /// The domain itself.
     Apex,
     /// A name that only has other names below it. NXDOMAIN would deny those too (RFC 8020).
@@ -17,7 +17,7 @@ pub(super) enum Subject {
     Address(IpAddr),
 }
 
-impl Subject {
+impl QuerySubject {
     /// Reads the part of a name before the domain, in lower case. Returns `None` for any other form.
     pub(super) fn parse(name: &str) -> Option<Self> {
         let of_rfc_2782 = name.strip_suffix("._tcp.service").or_else(|| name.strip_suffix("._tcp"));
@@ -47,7 +47,7 @@ impl Subject {
     }
 }
 
-/// Returns the first label of the name of [`Subject::Address`].
+/// Returns the first label of the name of [`QuerySubject::Address`].
 pub(super) fn address_label(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", u32::from(ip)),

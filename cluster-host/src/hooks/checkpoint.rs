@@ -95,9 +95,10 @@ impl Checkpoint {
 
     /// Writes the position, on another thread. After an error, the file is unchanged.
     pub(super) async fn save(&mut self, cursor: Cursor) -> Result<(), String> {
-        let Some(file) = self.file.clone().filter(|_| self.saved != Some(cursor)) else {
+        if self.saved == Some(cursor) {
             return Ok(());
-        };
+        }
+        let Some(file) = self.file.clone() else { return Ok(()) };
         let written = tokio::task::spawn_blocking(move || write(&file, cursor)).await;
         self.note_write(cursor, written.unwrap_or_else(|error| Err(format!("bug: {error}"))))
     }

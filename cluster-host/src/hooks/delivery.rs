@@ -56,10 +56,12 @@ impl Action {
         match self {
             Self::Command(config) => {
                 let words = config.command.as_deref().unwrap_or_default();
-                let command = Command::new(words, config.environment()).env("CLUSTER_HOOK", &config.name);
-                let api = api.filter(|_| !config.env.0.contains_key(API_VARIABLE));
-                let command =
-                    api.into_iter().fold(command, |command, api| command.env(API_VARIABLE, api.to_string()));
+                let mut command = Command::new(words, config.environment()).env("CLUSTER_HOOK", &config.name);
+                if let Some(api) = api
+                    && !config.env.0.contains_key(API_VARIABLE)
+                {
+                    command = command.env(API_VARIABLE, api.to_string());
+                }
                 let variables = event.variables.iter();
                 let command = variables.fold(command, |command, (name, value)| command.env(name, value));
                 command.input(&event.body).timeout(config.timeout.get()).run().await?;

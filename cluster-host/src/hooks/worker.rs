@@ -351,7 +351,9 @@ impl Worker {
         self.update_info(|info| {
             info.saved_cursor = saved;
             let failure = result.err();
-            if let Some(reason) = failure.as_ref().filter(|_| info.save_error.is_none()) {
+            if let Some(reason) = &failure
+                && info.save_error.is_none()
+            {
                 warn!(
                     hook = info.name,
                     err = reason,

@@ -31,7 +31,7 @@ use crate::{
     net::Listener,
     platform,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
-    status::{Counters, HostStatus, Readiness},
+    status::{Counters, HostStatus, ReadinessCheck},
 };
 
 /// Number of requests to the controller that may wait.
@@ -165,7 +165,7 @@ impl HostBuilder {
             mailbox: Arc::new(Mailbox::default()),
             status: Arc::new(HostStatus::default()),
             local_node,
-            readiness: Arc::new(Readiness::default()),
+            readiness: Arc::new(ReadinessCheck::default()),
             meters: Arc::clone(&counters),
             api: servers.api.first().map(Listener::client_address),
         };
@@ -322,14 +322,23 @@ impl SavedState {
         let is_checked = desired.config.node.as_ref().is_some_and(|node| node.check.is_some());
         let saved = self.continued_node();
         let running = saved.filter(|member| matches!(member.state, MemberState::Up | MemberState::Leaving));
-        let outlasting = if desired.attaches() { saved } else { running.filter(|_| is_checked) };
-        let incarnation = incarnation.or_else(|| outlasting.filter(|_| is_sidecar)?.incarnation);
+        let outlasting = if desired.attaches() {
+            saved
+        } else if is_checked {
+            running
+        } else {
+            None
+        };
+        let incarnation =
+            if is_sidecar { incarnation.or_else(|| outlasting?.incarnation) } else { incarnation };
         let mut tracker = LocalNodeTracker::new(
             desired.config.local_node(incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall))),
         );
         if is_sidecar {
             tracker.set_sidecar();
-            saved.into_iter().for_each(|saved| tracker.restore(saved));
+            if let Some(saved) = saved {
+                tracker.restore(saved);
+            }
         }
         if is_checked {
             tracker.await_check(running.is_some());

@@ -24,7 +24,7 @@ use crate::{
     },
     endpoints,
     state::StateHealthHandle,
-    status::{Counters, HostStatus, NotReady, Readiness, ReadinessInputs, Ready, Unknown},
+    status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready, Unknown},
 };
 
 /// Maximum length of [`Topology::unwatched`].
@@ -69,7 +69,7 @@ pub struct HostHandle {
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) reloader: Option<Arc<ConfigReloader>>,
     pub(super) state: StateHealthHandle,
-    pub(super) readiness: Arc<Readiness>,
+    pub(super) readiness: Arc<ReadinessCheck>,
     /// End of the time for the first answer of each topology.
     pub(super) answers_due: Instant,
     pub(super) counters: Arc<Counters>,

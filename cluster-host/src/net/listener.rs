@@ -226,7 +226,9 @@ impl Listener {
     pub fn bind_with_access(address: &ListenAddress, access: &AccessConfig) -> Result<Self, ListenError> {
         match address {
             ListenAddress::Tcp(tcp) => {
-                if let Some(why) = access.open_port_error().filter(|_| address.is_open()) {
+                if let Some(why) = access.open_port_error()
+                    && address.is_open()
+                {
                     return Err(ListenError::Unprotected(*tcp, why));
                 }
                 let access = access.load().map_err(|error| ListenError::Access(address.clone(), error))?;

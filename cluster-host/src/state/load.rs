@@ -181,7 +181,9 @@ impl StateReader<'_> {
                 self.note_damage(&path, "does not continue the previous journal");
                 return None;
             }
-            journal.events.iter().for_each(|event| base.snapshot.apply(event));
+            for event in &journal.events {
+                base.snapshot.apply(event);
+            }
             if journal.is_damaged {
                 self.note_damage(&path, &format!("damaged after revision {}", base.snapshot.revision));
                 return None;

@@ -167,8 +167,8 @@ impl WriteQueue {
 
     /// Returns when the disk has taken too long.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let since = self.waiting_since().filter(|_| matches!(self.state, WriterState::Healthy))?;
-        Some(since + self.limits.write_max)
+        let WriterState::Healthy = self.state else { return None };
+        Some(self.waiting_since()? + self.limits.write_max)
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) -> Option<LogUpdate> {

@@ -112,7 +112,7 @@ impl RestoredState {
                 .map(|(number, revision)| Generation { number, after: Cursor { epoch, revision } })
                 .collect();
             events = history.events;
-            tail = Some(history.tail).filter(|_| damaged.is_empty());
+            tail = damaged.is_empty().then_some(history.tail);
         }
         let opened = match tail {
             Some(tail) => store.continue_journal(tail),

@@ -135,7 +135,9 @@ impl EventWriter {
     /// Continues without the disk if it has taken too long.
     pub(crate) fn handle_timeout(&self, now: Instant) {
         // An update wakes the thread.
-        if let Some(disk) = self.disk.as_ref().filter(|_| self.poll_timeout().is_some_and(|due| due <= now)) {
+        if let Some(disk) = &self.disk
+            && self.poll_timeout().is_some_and(|due| due <= now)
+        {
             disk.shared.update(|queue, _| queue.handle_timeout(now));
         }
     }

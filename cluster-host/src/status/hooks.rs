@@ -18,7 +18,8 @@ impl HookStatuses {
         // The lock stops the hooks, so that none is ahead of the revision.
         let hooks = self.lock();
         let (epoch, revision) = (log.epoch(), log.revision());
-        let lag = |cursor: Cursor| revision.checked_sub(cursor.revision).filter(|_| cursor.epoch == epoch);
+        let lag =
+            |cursor: Cursor| if cursor.epoch == epoch { revision.checked_sub(cursor.revision) } else { None };
         hooks.values().cloned().map(|hook| Hook { lag: lag(hook.cursor), ..hook }).collect()
     }
 

@@ -20,7 +20,7 @@ pub use self::{
 pub(crate) use self::{
     hooks::HookStatuses,
     plugins::plugin_list,
-    readiness::{Readiness, ReadinessInputs},
+    readiness::{ReadinessCheck, ReadinessInputs},
     topologies::{HostStatus, TopologyStats},
     unknown::{age, is_lost_with, is_undescribed},
 };

@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 5;
 
 /// The conditions of `[ready]`, and whether they have ever been met.
 #[derive(Debug, Default)]
-pub(crate) struct Readiness(Mutex<ReadinessState>);
+pub(crate) struct ReadinessCheck(Mutex<ReadinessState>);
 
 #[derive(Debug, Default)]
 struct ReadinessState {
@@ -69,7 +69,7 @@ impl fmt::Display for Ready {
     }
 }
 
-impl Readiness {
+impl ReadinessCheck {
     /// Applies the conditions of a configuration. If they are the same as before, a host that was ready stays
     /// ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
@@ -92,7 +92,9 @@ impl Readiness {
             inputs.snapshot.confirmed_up().filter(|member| is_certain(member)).count()
         };
         let mut reasons = Vec::new();
-        reasons.extend(inputs.node_problem().filter(|_| state.has_node).map(str::to_owned));
+        if state.has_node {
+            reasons.extend(inputs.node_problem().map(str::to_owned));
+        }
         if !(state.reached && state.config.once) {
             reasons.extend(state.config.missing(members_up, inputs));
         }

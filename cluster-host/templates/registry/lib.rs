@@ -45,7 +45,7 @@ impl Registry for NewcomerStrategy {
         Ok(Self { directory })
     }
 
-    /// Writes or renews the entry of a node, unless a later start of the node has one.
+    /// Writes or renews the entry of a node, unless a later incarnation of the node has one.
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
         let name = escape(node.name().as_str());
         let path = self.directory.join(format!("{name}.json"));

@@ -83,7 +83,7 @@ impl Deadlines {
 
     /// Returns all deadlines. If several are over, the first one is reported.
     fn all(&self) -> [(Missed, Option<Instant>); 4] {
-        let read = self.read.filter(|_| self.start.is_none());
+        let read = if self.start.is_none() { self.read } else { None };
         [
             (Missed::Stop, self.stop),
             (Missed::Start, self.start),

@@ -12,7 +12,7 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use super::{
     frame::to_frame,
     message::{ToPlugin, to_json},
-    session::{ProcessMessage, Session},
+    session::{ProcessMessage, RunningProcess},
 };
 use crate::handle::{Instance, InstanceHandle};
 
@@ -29,7 +29,7 @@ pub(super) struct ProcessInstance {
 
 impl ProcessInstance {
     /// Runs the session on the current tokio runtime.
-    pub(super) fn new(session: Session, receiver: Arc<CallDecoder>) -> Self {
+    pub(super) fn new(session: RunningProcess, receiver: Arc<CallDecoder>) -> Self {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         Self { messages: sender, receiver, session: tokio::spawn(session.run(messages)) }
     }

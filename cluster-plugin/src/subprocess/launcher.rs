@@ -31,7 +31,7 @@ use super::{
     instance::ProcessInstance,
     message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
     one_shot, open_plugin_file,
-    session::{Dispatcher, Session},
+    session::{Dispatcher, RunningProcess},
     user::User,
 };
 use crate::{
@@ -172,7 +172,7 @@ impl Launcher {
         let receiver = Arc::new(CallDecoder::new(Arc::clone(&host)));
         let hang_after = self.process.hang_after.get();
         let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);
-        let mut session = Session::new(process, socket, output.into(), dispatcher)?;
+        let mut session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
         session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / KEEP_ALIVES))));
         Ok(ProcessInstance::new(session, receiver))
     }

@@ -43,7 +43,7 @@ pub(super) struct ProcessMessage {
 
 /// A running plugin process.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct RunningProcess {
     /// Dropped before the process is reaped.
     group: Option<ProcessGroup>,
     process: Child,
@@ -72,7 +72,7 @@ enum ExitCause {
     Abandoned,
 }
 
-impl Session {
+impl RunningProcess {
     /// Takes the process, its socket, and the pipe of its output.
     pub(super) fn new(
         process: Child,
@@ -340,7 +340,10 @@ impl Dispatcher {
         if let Some(path) = self.files.replaced() {
             self.request_restart(&path);
         }
-        reason.to_reason().filter(|_| !self.is_outdated).map(|reason| self.files.explain(reason))
+        if self.is_outdated {
+            return None;
+        }
+        reason.to_reason().map(|reason| self.files.explain(reason))
     }
 
     fn request_restart(&mut self, path: &Path) {

@@ -118,7 +118,10 @@ impl<'a> Subschemas<'a> {
         let text = self.0.first()?.get("description")?.as_str()?;
         let line = text.lines().next().filter(|line| !line.is_empty())?;
         let is_cut = !line.ends_with('.') && text.lines().nth(1).is_some_and(|next| !next.is_empty());
-        Some(line.rsplit_once(". ").filter(|_| is_cut).map_or(line, |(sentences, _)| sentences))
+        match line.rsplit_once(". ") {
+            Some((sentences, _)) if is_cut => Some(sentences),
+            _ => Some(line),
+        }
     }
 
     /// Describes the allowed values.

@@ -162,7 +162,7 @@ impl Failure {
 
     /// Names the Unix socket that cannot be reached, because the URL does not.
     pub(super) fn on_socket(self, unix_socket: Option<&Path>) -> Self {
-        let Some(path) = unix_socket.filter(|_| self.kind == HttpErrorKind::Connect) else { return self };
+        let (Some(path), HttpErrorKind::Connect) = (unix_socket, self.kind) else { return self };
         Self::new(self.kind, self.reason.context(path.display()))
             .with_help("check that the server runs, and the path and the permissions of unix_socket")
     }

@@ -102,7 +102,7 @@ impl Response {
 
     /// Returns the target, if the response is a redirect.
     pub(super) fn redirect(&self) -> Option<&str> {
-        self.header("location").filter(|_| self.status.is_redirection())
+        if self.status.is_redirection() { self.header("location") } else { None }
     }
 
     /// Returns the URL with `rel="next"` in the header `link` (RFC 8288).

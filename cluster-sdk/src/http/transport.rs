@@ -81,8 +81,9 @@ impl Transport {
         let mut url = request.url()?.clone();
         for _ in 0..=REDIRECTS_MAX {
             let response = self.send_with_retries(request, &url).await?;
-            let Some(target) = response.redirect().filter(|_| request.method.is_safe()) else {
-                return Ok(response);
+            let target = match response.redirect() {
+                Some(target) if request.method.is_safe() => target,
+                _ => return Ok(response),
             };
             let target = url.join(target).map_err(|err| response.error(err.into()))?;
             if !target.is_same_origin(&url) {
@@ -141,7 +142,9 @@ impl Transport {
             };
             let can_retry = failure.kind.is_temporary() && request.is_repeatable;
             let delay = retry::delay(attempts, self.options.retries, retry_after, fastrand::f64());
-            if let Some(delay) = delay.filter(|_| can_retry) {
+            if let Some(delay) = delay
+                && can_retry
+            {
                 sleep(delay).await;
                 continue;
             }

@@ -54,14 +54,14 @@ pub struct Protocol {
     connection: Connection,
     /// Failures since everything worked.
     failures: u32,
-    health: Health,
+    health: StoreHealth,
     /// Entry of the local node, while the node is part of the cluster.
     local: Option<Node>,
     /// Local node as the store has it.
     announced: Option<Node>,
     /// Local node under its previous name, which the store still has.
     former: Option<Node>,
-    /// Incarnation of another start of the local node, whose entry has priority.
+    /// Other incarnation of the local node, whose entry has priority.
     rival: Option<u64>,
     /// Nodes of recent lists, each with the time of the last list that contained it.
     peers: BTreeMap<NodeName, (Node, Instant)>,
@@ -90,7 +90,7 @@ enum Connection {
 
 /// Whether a missing entry shows that its node is silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Health {
+enum StoreHealth {
     /// Until the first list.
     Starting,
     /// A missing entry counts. Until an outage, or until the next list is late.
@@ -108,7 +108,7 @@ impl Protocol {
             interval: interval.max(Duration::from_millis(1)),
             connection: Connection::Closed { retry_at: now },
             failures: 0,
-            health: Health::Starting,
+            health: StoreHealth::Starting,
             local: None,
             announced: None,
             former: None,
@@ -122,10 +122,10 @@ impl Protocol {
 
     /// Whether there is a list, and everything succeeded since the last failure.
     pub(super) fn works(&self) -> bool {
-        self.failures == 0 && self.health != Health::Starting
+        self.failures == 0 && self.health != StoreHealth::Starting
     }
 
-    /// Returns the name of the local node and the incarnation of its entry, if a later start has written that
+    /// Returns the name of the local node and the incarnation of its entry, if a later incarnation has written that
     /// entry.
     pub(super) fn rival(&self) -> Option<(&NodeName, u64)> {
         self.local.as_ref().map(Node::name).zip(self.rival)
@@ -211,15 +211,17 @@ impl Protocol {
             // Otherwise, the store also has to accept the announcement.
             self.failures = 0;
         }
-        let is_first = self.health == Health::Starting;
+        let is_first = self.health == StoreHealth::Starting;
         self.health = match self.health {
-            Health::Starting | Health::Outage if self.failures > 0 => Health::Outage,
-            Health::Outage => Health::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() },
-            Health::Recovering { until } if now < until => self.health,
-            Health::Working { .. } if self.report_at().is_some_and(|at| at <= now) => {
-                Health::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
+            StoreHealth::Starting | StoreHealth::Outage if self.failures > 0 => StoreHealth::Outage,
+            StoreHealth::Outage => {
+                StoreHealth::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
             }
-            _ => Health::Working { listed_at: now },
+            StoreHealth::Recovering { until } if now < until => self.health,
+            StoreHealth::Working { .. } if self.report_at().is_some_and(|at| at <= now) => {
+                StoreHealth::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
+            }
+            _ => StoreHealth::Working { listed_at: now },
         };
         let is_rival = |node: &&Node| self.local.as_ref().is_some_and(|local| has_priority(node, local));
         self.rival = nodes.iter().find(is_rival).and_then(Node::incarnation);
@@ -240,7 +242,7 @@ impl Protocol {
 
     /// Returns the living nodes of a list, and those that have left since the previous list.
     fn compare(&mut self, nodes: Vec<Node>, now: Instant) -> (Vec<Node>, Vec<Node>) {
-        let is_working = matches!(self.health, Health::Working { .. });
+        let is_working = matches!(self.health, StoreHealth::Working { .. });
         let (mut living, mut left) = (Vec::new(), Vec::new());
         for node in nodes {
             let known = self.peers.get(node.name());
@@ -273,12 +275,12 @@ impl Protocol {
     fn ttl(&self, now: Instant) -> Option<Duration> {
         let has_missing = self.peers.values().any(|(node, at)| !node.has_left() && *at < now);
         let ttl = if has_missing { self.grace_period() } else { self.entry_ttl() + self.grace_period() };
-        matches!(self.health, Health::Working { .. }).then_some(ttl)
+        matches!(self.health, StoreHealth::Working { .. }).then_some(ttl)
     }
 
     fn begin_outage(&mut self) {
-        if self.health != Health::Starting {
-            self.health = Health::Outage;
+        if self.health != StoreHealth::Starting {
+            self.health = StoreHealth::Outage;
         }
         if self.reported_ttl.take().is_some() {
             self.reports.push_back(Report::Reset(View::partial([])));
@@ -306,8 +308,10 @@ impl Protocol {
         let local = self.local.clone().or_else(|| self.announced.clone())?;
         match (self.connection, self.health) {
             (Connection::Open { .. }, _) => Some(StoreOperation::Withdraw(local, LEFT_TTL)),
-            (_, Health::Starting | Health::Outage) => None,
-            (_, Health::Working { .. } | Health::Recovering { .. }) => Some(StoreOperation::Connect),
+            (_, StoreHealth::Starting | StoreHealth::Outage) => None,
+            (_, StoreHealth::Working { .. } | StoreHealth::Recovering { .. }) => {
+                Some(StoreOperation::Connect)
+            }
         }
     }
 
@@ -320,7 +324,7 @@ impl Protocol {
 
     /// Returns when the next list is so late that nodes would soon be silent.
     pub(super) fn report_at(&self) -> Option<Instant> {
-        let Health::Working { listed_at } = self.health else { return None };
+        let StoreHealth::Working { listed_at } = self.health else { return None };
         Some(listed_at + self.grace_period().saturating_sub(REPORT_DELAY))
     }
 
@@ -351,7 +355,7 @@ impl Protocol {
     }
 }
 
-/// Whether `entry` belongs to a later start of `node`, which has not left.
+/// Whether `entry` belongs to a later incarnation of `node`, which has not left.
 fn has_priority(entry: &Node, node: &Node) -> bool {
     entry.name() == node.name()
         && !entry.has_left()

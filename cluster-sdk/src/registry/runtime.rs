@@ -25,7 +25,7 @@ const SKIPPED_HELP: &str = "correct or delete the entry in the store";
 #[error("the store did not answer within {} s", .0.as_secs())]
 struct NoAnswer(Duration);
 
-struct Session {
+struct RunningRegistry {
     ctx: Context,
     /// Name of the cluster.
     cluster: String,
@@ -39,7 +39,7 @@ struct Session {
 /// Runs until the topology stops. Errors of the store are reported, and do not end the instance.
 pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<()> {
     let protocol = Protocol::new(R::interval(&config), Instant::now().into_std());
-    let mut session = Session {
+    let mut session = RunningRegistry {
         stopping: Box::pin(ctx.stopping()),
         stopped: None,
         skipped: None,
@@ -90,7 +90,7 @@ pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -
     [first].into_iter().chain(others).collect()
 }
 
-impl Session {
+impl RunningRegistry {
     /// Performs an operation. After a failure, `store` is `None`.
     async fn perform<R: Registry>(
         &mut self,
@@ -186,10 +186,7 @@ impl Session {
 
     fn handle_local(&mut self) {
         let local = self.ctx.local();
-        let node = local
-            .description()
-            .filter(|_| local.present)
-            .map(|node| node.with_incarnation(local.incarnation));
+        let node = local.announcement();
         self.cluster = local.cluster;
         self.protocol.handle_local(node, now());
     }
@@ -212,7 +209,10 @@ impl Session {
         });
         let (mut problems, mut notes) = (Vec::from_iter(rival), Vec::from_iter(self.skipped.clone()));
         for Check { result, message, help, .. } in checks {
-            let reason = help.into_iter().fold(Reason::new(message), Reason::with_help);
+            let mut reason = Reason::new(message);
+            if let Some(help) = help {
+                reason = reason.with_help(help);
+            }
             match result {
                 CheckResult::Fail => problems.push(reason),
                 CheckResult::Warn => notes.push(reason),

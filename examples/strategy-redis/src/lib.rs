@@ -9,7 +9,7 @@ use cluster_sdk::{Node, Registry, Result, serde_json, tokio::net::TcpStream};
 #[cfg(test)]
 mod tests;
 
-/// Writes an entry, unless a later start of the node has one. Arguments: key, entry, milliseconds.
+/// Writes an entry, unless a later incarnation of the node has one. Arguments: key, entry, milliseconds.
 const ANNOUNCE: &str = "local is_valid, is_later = pcall(function() \
         local old = cjson.decode(redis.call('GET', ARGV[1])) \
         return not old.left and old.incarnation > cjson.decode(ARGV[2]).incarnation end) \

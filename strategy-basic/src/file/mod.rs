@@ -13,7 +13,7 @@ use cluster_sdk::{
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::info;
 
-use self::snapshot::{FileError, FileVersion, Snapshot};
+use self::snapshot::{FileError, FileSnapshot, FileVersion};
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping},
@@ -119,7 +119,7 @@ impl WatchedFile {
     /// Reads the file and reports its nodes. Returns the version of the file that was read.
     async fn read(&self, mapping: &Mapping, ctx: &Context) -> Result<Option<FileVersion>> {
         let (path, bytes_max) = (self.path.clone(), self.bytes_max);
-        let read = spawn_blocking(move || Snapshot::read(&path, bytes_max)).await?;
+        let read = spawn_blocking(move || FileSnapshot::read(&path, bytes_max)).await?;
         ctx.count("reads", 1);
         let version = read.as_ref().ok().map(|snapshot| snapshot.version);
         let nodes = read.and_then(|snapshot| {

@@ -13,7 +13,7 @@ use crate::parser::ParseError;
 
 /// Content of a file at one moment.
 #[derive(Debug)]
-pub(super) struct Snapshot {
+pub(super) struct FileSnapshot {
     pub(super) bytes: Vec<u8>,
     pub(super) version: FileVersion,
 }
@@ -67,7 +67,7 @@ impl FileError {
     }
 }
 
-impl Snapshot {
+impl FileSnapshot {
     pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Self, FileError> {
         let failed = |err: io::Error| match err.kind() {
             io::ErrorKind::NotFound => FileError::Missing,

@@ -363,11 +363,12 @@ fn any_mapping() -> impl Strategy<Value = Mapping> {
     option.prop_map(|(template, field, is_port)| Mapping {
         name: template.map(|template| template.parse().unwrap()),
         addresses: field.map(|field| vec![field.parse().unwrap()]),
-        port: field.filter(|_| is_port).map(|field| Port::Field(field.parse().unwrap())),
+        port: if is_port { field.map(|field| Port::Field(field.parse().unwrap())) } else { None },
         attributes: field.map(|field| [("x".to_owned(), field.parse().unwrap())].into()),
-        ready: field
-            .filter(|_| !is_port)
-            .and_then(|field| serde_json::from_value(json!({ format!("{field}.*.a"): 1 })).ok()),
+        ready: match field {
+            Some(field) if !is_port => serde_json::from_value(json!({ format!("{field}.*.a"): 1 })).ok(),
+            _ => None,
+        },
         select: None,
     })
 }

@@ -152,7 +152,9 @@ fn an_answer_with_eight_records_removes_nodes() {
             let names: Vec<_> = (first..=last).map(name).collect();
             topology.wait_complete(&names.iter().map(String::as_str).collect::<Vec<_>>());
         };
-        by_address.iter().for_each(|topology| wait(topology, |i| format!("app@10.0.0.{i}")));
+        for topology in &by_address {
+            wait(topology, |i| format!("app@10.0.0.{i}"));
+        }
         wait(&by_name, |i| format!("app@p{i}.cluster.local"));
     }
 }
@@ -164,7 +166,9 @@ fn eight_of_20_records_remove_no_node() {
     let server = FakeServer::start(move |_, answer| {
         let first = next.fetch_add(7, Ordering::Relaxed) % 20;
         (first..first + 8).for_each(|last| add_address(answer, last % 20));
-        answer.answers.iter_mut().for_each(|record| record.ttl = 0);
+        for record in &mut answer.answers {
+            record.ttl = 0;
+        }
     });
     let options = json!({ "query": "api.example", "node_basename": "app", "family": "ipv4" });
     let topology = Topology::start::<Dns>(&server.address(), options);

@@ -26,7 +26,7 @@ use tokio::{
 use self::{
     attach::{AttachError, AttachOptions, Attached},
     sent_names::SentNames,
-    session::Session,
+    session::BeamSession,
 };
 use super::config::{DisconnectLive, ErlangConfig, OnStop};
 
@@ -62,7 +62,7 @@ enum Attachment {
     /// An attempt is in progress. Operations wait for its result.
     Attaching,
     /// The connection exists.
-    Attached(Rc<Session>),
+    Attached(Rc<BeamSession>),
     /// The last attempt failed, for this reason. Further attempts follow.
     Failed(Reason),
 }
@@ -131,7 +131,7 @@ impl fmt::Debug for Sidecar {
 
 impl SidecarState {
     /// Waits for the result of the current attempt, and returns the session.
-    async fn session(&self) -> Result<Rc<Session>, Reason> {
+    async fn session(&self) -> Result<Rc<BeamSession>, Reason> {
         let mut attachment = self.attachment.subscribe();
         let result = attachment.wait_for(|attachment| !matches!(attachment, Attachment::Attaching)).await;
         match result.map(|attachment| attachment.clone()) {
@@ -146,7 +146,7 @@ impl SidecarState {
     }
 
     /// Handles a new session. All further reports are about this node.
-    fn handle_session(&self, session: &Rc<Session>) {
+    fn handle_session(&self, session: &Rc<BeamSession>) {
         let creation = session.creation();
         match self.creation.replace(Some(creation)) {
             Some(before) if before == creation => session.handle_local_pause(),
@@ -169,14 +169,14 @@ impl SidecarState {
         self.report_identity(session, false);
     }
 
-    fn report_identity(&self, session: &Session, is_frozen: bool) {
+    fn report_identity(&self, session: &BeamSession, is_frozen: bool) {
         let mut identity = session.identity(self.config.on_stop == OnStop::Keep);
         identity.is_frozen = is_frozen;
         self.ctx().local_up(&identity);
     }
 
     /// Handles a failed attempt: there are no connections, and none can be opened.
-    fn handle_failure(&self, error: &AttachError, last: Option<Rc<Session>>) {
+    fn handle_failure(&self, error: &AttachError, last: Option<Rc<BeamSession>>) {
         let ctx = self.ctx();
         let reason = error.reason(&self.config, &ctx.local());
         if let Some(last) = last {
@@ -198,7 +198,7 @@ async fn run(shared: Rc<SidecarState>) {
     let mut reported = None;
     // Whether the last attempt failed in a way that the node logs.
     let mut was_logged = false;
-    let mut last: Option<Rc<Session>> = None;
+    let mut last: Option<Rc<BeamSession>> = None;
     loop {
         let options = AttachOptions { instance, was_logged };
         match attach::attach(&shared.config, &shared.ctx().local(), options).await {

@@ -45,7 +45,9 @@ fn a_message_with_an_invalid_known_key_is_rejected() {
     let is_read = |pairs: &[(&[u8], &[u8])]| {
         let mut bytes = vec![VERSION];
         write_map(&mut bytes, pairs.len());
-        pairs.iter().for_each(|(key, value)| bytes.extend([*key, *value].concat()));
+        for (key, value) in pairs {
+            bytes.extend([*key, *value].concat());
+        }
         Message::split(&bytes).is_some()
     };
     assert!(is_read(&[name]));

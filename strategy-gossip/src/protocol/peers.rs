@@ -240,11 +240,10 @@ impl Peers {
         needs_proof: bool,
     ) {
         let (name, incarnation) = (node.name(), node.incarnation());
-        let Some(received_at) =
-            now.checked_sub(heartbeat.age).filter(|_| self.is_allowed(name, heartbeat.from))
-        else {
+        if !self.is_allowed(name, heartbeat.from) {
             return;
-        };
+        }
+        let Some(received_at) = now.checked_sub(heartbeat.age) else { return };
         let has_ended = self.peers.get(name).is_none_or(|peer| peer.has_left);
         let is_new = |known: &Option<u64>| needs_proof && has_ended && *known < incarnation;
         if !self.names.get(&self.hasher.hash_one(name)).is_none_or(is_new)
@@ -356,7 +355,7 @@ impl Peers {
         }
     }
 
-    /// Whether this start of a node is known only from the member list of another daemon.
+    /// Whether this incarnation of a node is known only from the member list of another daemon.
     pub(super) fn is_only_listed(&self, name: &NodeName, incarnation: Option<u64>) -> bool {
         self.peers.get(name).is_some_and(|peer| peer.record_hash.is_none() && peer.incarnation == incarnation)
     }
@@ -430,7 +429,7 @@ impl Peers {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.is_pending = false;
             let (mut node, interval) = (peer.node.clone(), peer.interval);
-            // A member list must not revive a start that the daemon knows to be dead.
+            // A member list must not revive an incarnation that the daemon knows to be dead.
             if peer.record_hash.is_none() && peer.is_daemon() {
                 node = node.with_lease(interval.saturating_mul(LISTED_INTERVALS));
             }
@@ -536,7 +535,9 @@ impl Peers {
         let is_over = |peer: &Peer| silence(peer) > self.timeout(peer.interval).max(EARLIER_IGNORED_FOR);
         let over: Vec<_> =
             self.peers.iter().filter(|(_, peer)| is_over(peer)).map(|(name, _)| name.clone()).collect();
-        over.iter().for_each(|name| self.remove(name));
+        for name in &over {
+            self.remove(name);
+        }
     }
 }
 
@@ -574,7 +575,10 @@ fn allowed(node: &Node, incarnation: Option<u64>, allow: &Allow) -> Node {
     for address in node.addresses().filter(|address| allow.address(address)) {
         clean = clean.address(address);
     }
-    clean = node.failure().into_iter().fold(clean.with_attributes(node.attributes()), Node::with_failure);
+    clean = clean.with_attributes(node.attributes());
+    if let Some(failure) = node.failure() {
+        clean = clean.with_failure(failure);
+    }
     with_incarnation(if node.is_leaving() { clean.with_leaving() } else { clean }, incarnation)
 }
 

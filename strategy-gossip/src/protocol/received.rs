@@ -9,7 +9,7 @@ pub enum Received {
     Leave,
     /// The datagram is a message of this node that returned.
     Own,
-    /// The datagram is a message of another node with the same name, or of an earlier start of this node.
+    /// The datagram is a message of another node with the same name, or of an earlier incarnation of this node.
     Namesake,
     /// The datagram belongs to another cluster.
     OtherCluster,
@@ -22,7 +22,7 @@ pub enum Received {
     Nameless,
     /// The option `allow` excludes the host of the node, or `multicast_if` excludes other machines.
     NotAllowed,
-    /// The datagram is a late message of an earlier start of a node.
+    /// The datagram is a late message of an earlier incarnation of a node.
     Late,
     /// The datagram has already arrived, or is older than another one that has arrived. With two multicast
     /// groups, each datagram arrives twice.

@@ -26,7 +26,7 @@ pub(super) struct Schedule {
     requested_from: Instant,
     /// Number of regular heartbeats so far.
     regular_count: u32,
-    /// Time until which another daemon may need frequent heartbeats. At first, it may ignore this start, because
+    /// Time until which another daemon may need frequent heartbeats. At first, it may ignore this incarnation, because
     /// another one had a later incarnation.
     frequent_until: Option<Instant>,
     /// Whether the last regular heartbeat was a rare one.

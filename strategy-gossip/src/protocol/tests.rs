@@ -42,7 +42,9 @@ fn named(name: &str, seed: u64, kind: &str) -> Protocol {
 fn exchange([one, other]: [&mut Protocol; 2], now: Now) {
     let pass = |from: &mut Protocol, to: &mut Protocol| {
         let transmits = from.poll_transmit(now);
-        transmits.iter().for_each(|transmit| _ = to.handle_datagram(now, HOST, &transmit.datagram));
+        for transmit in &transmits {
+            _ = to.handle_datagram(now, HOST, &transmit.datagram);
+        }
         transmits.len()
     };
     while pass(one, other) + pass(other, one) > 0 {}
@@ -81,9 +83,9 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ("libcluster", libcluster("b@10.0.0.3")),
         ("copy for libcluster", seal(message("c@10.0.0.4", "blue", 1, Content::ForLibcluster))),
         ("own", seal(alive("me@10.0.0.1", "blue", 100))),
-        ("own name, earlier start", seal(alive("me@10.0.0.1", "blue", 99))),
+        ("own name, earlier incarnation", seal(alive("me@10.0.0.1", "blue", 99))),
         ("own name, libcluster", libcluster("me@10.0.0.1")),
-        ("own name, later start", seal(alive("me@10.0.0.1", "blue", 101))),
+        ("own name, later incarnation", seal(alive("me@10.0.0.1", "blue", 101))),
         ("own, leaving", seal(leave("me@10.0.0.1", "blue", 100))),
         ("other cluster", seal(alive("c@10.0.0.4", "green", 1))),
         ("other cluster, own name", seal(alive("me@10.0.0.1", "green", 101))),
@@ -120,9 +122,9 @@ fn each_kind_of_datagram_has_a_counter() {
         libcluster: datagrams_accepted
         copy for libcluster: datagrams_for_libcluster
         own: datagrams_own
-        own name, earlier start: datagrams_namesake
+        own name, earlier incarnation: datagrams_namesake
         own name, libcluster: datagrams_own
-        own name, later start: datagrams_namesake
+        own name, later incarnation: datagrams_namesake
         own, leaving: datagrams_own
         other cluster: datagrams_other_cluster
         other cluster, own name: datagrams_other_cluster

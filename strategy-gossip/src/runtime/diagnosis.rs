@@ -41,7 +41,7 @@ const TIMES: std::ops::Range<u64> = 1_577_836_800_000..4_102_444_800_000;
 
 /// Summary of the received datagrams.
 #[derive(Debug, Default)]
-struct Observation {
+struct Traffic {
     /// Whether the probe returned.
     has_probe: bool,
     /// Nodes of this cluster with their incarnations.
@@ -84,19 +84,19 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
             return checks;
         }
     }
-    let mut observer = Observer { config, local, protection, observation: Observation::default() };
+    let mut observer = Observer { config, local, protection, traffic: Traffic::default() };
     let sent = observer.listen(&socket).await;
-    let observation = observer.observation;
+    let traffic = observer.traffic;
     if socket.group_error.is_none() {
-        checks.push(check_group(config, &observation, sent));
+        checks.push(check_group(config, &traffic, sent));
     }
-    checks.extend(check_secret(config, kind, &observation));
-    checks.extend(check_cluster(local, &observation));
-    checks.extend(check_excluded(config, &observation));
-    checks.extend(check_name(local, &observation));
-    checks.extend(check_clocks(&observation));
-    if !observation.nodes.is_empty() {
-        checks.push(Check::pass("heartbeats", format!("received from {}", shown(observation.nodes.keys()))));
+    checks.extend(check_secret(config, kind, &traffic));
+    checks.extend(check_cluster(local, &traffic));
+    checks.extend(check_excluded(config, &traffic));
+    checks.extend(check_name(local, &traffic));
+    checks.extend(check_clocks(&traffic));
+    if !traffic.nodes.is_empty() {
+        checks.push(Check::pass("heartbeats", format!("received from {}", shown(traffic.nodes.keys()))));
     }
     checks
 }
@@ -105,7 +105,7 @@ struct Observer<'a> {
     config: &'a Config,
     local: &'a LocalNode,
     protection: Protection,
-    observation: Observation,
+    traffic: Traffic,
 }
 
 impl Observer<'_> {
@@ -121,11 +121,11 @@ impl Observer<'_> {
         let (mut sent, mut due) = (Ok(()), began);
         let mut buffer = vec![0; BUFFER_BYTES];
         while Instant::now() < deadline {
-            let is_enough = self.observation.has_probe && !self.observation.nodes.is_empty();
+            let is_enough = self.traffic.has_probe && !self.traffic.nodes.is_empty();
             if is_enough && began.elapsed() >= LISTEN_ENOUGH {
                 break;
             }
-            let sends = Instant::now() >= due && !self.observation.has_probe && socket.group_error.is_none();
+            let sends = Instant::now() >= due && !self.traffic.has_probe && socket.group_error.is_none();
             if sends {
                 let results = groups.iter().map(|group| socket.send_to_group(&probe, *group));
                 let result = results.fold(Ok(false), Result::and);
@@ -137,7 +137,7 @@ impl Observer<'_> {
             while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                 let datagram = buffer.get(..bytes).unwrap_or_default();
                 if datagram == probe {
-                    self.observation.has_probe = true;
+                    self.traffic.has_probe = true;
                 } else {
                     self.observe(datagram, *from.ip());
                 }
@@ -145,7 +145,7 @@ impl Observer<'_> {
             for (group, socket) in &elsewhere {
                 while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                     if Format::of(buffer.get(..bytes).unwrap_or_default()) != Format::Unknown {
-                        self.observation.elsewhere.insert(*group, *from.ip());
+                        self.traffic.elsewhere.insert(*group, *from.ip());
                     }
                 }
             }
@@ -154,13 +154,13 @@ impl Observer<'_> {
     }
 
     fn observe(&mut self, datagram: &[u8], from: Ipv4Addr) {
-        let observation = &mut self.observation;
+        let traffic = &mut self.traffic;
         let (format, mut buffer) = (Format::of(datagram), Vec::new());
         if is_probe(datagram) {
             return;
         }
         let Some(opened) = self.protection.open(datagram, &mut buffer) else {
-            let senders = observation.unreadable.entry(format).or_default();
+            let senders = traffic.unreadable.entry(format).or_default();
             if format != Format::Unknown && senders.len() < OBSERVED_MAX {
                 senders.insert(from);
             }
@@ -178,19 +178,19 @@ impl Observer<'_> {
         };
         let skew = skew.map(Duration::from_millis).filter(|skew| *skew > self.config.max_clock_skew.get());
         if let Some(cluster) = cluster {
-            insert(&mut observation.clusters, cluster.into_owned(), from);
+            insert(&mut traffic.clusters, cluster.into_owned(), from);
         } else if let Some(skew) = skew {
-            insert(&mut observation.skewed, name, skew);
+            insert(&mut traffic.skewed, name, skew);
         } else if self.local.name.as_ref() == Some(&message.sender) {
             if let Some(incarnation) = message.incarnation {
-                insert(&mut observation.own, incarnation, from);
+                insert(&mut traffic.own, incarnation, from);
             }
         } else if !Allow::new(self.config.allow.clone()).host(message.sender.host()) {
-            if observation.not_allowed.len() < OBSERVED_MAX {
-                observation.not_allowed.insert(name);
+            if traffic.not_allowed.len() < OBSERVED_MAX {
+                traffic.not_allowed.insert(name);
             }
         } else {
-            insert(&mut observation.nodes, name, message.incarnation);
+            insert(&mut traffic.nodes, name, message.incarnation);
         }
     }
 }
@@ -215,23 +215,15 @@ fn other_groups(config: &Config) -> Vec<(Ipv4Addr, OpenSocket)> {
 }
 
 /// Creates a check that fails if no heartbeat of another node arrives, and warns otherwise.
-fn problem(name: &str, observation: &Observation, message: String, help: String) -> Check {
-    if observation.nodes.is_empty() {
-        Check::fail(name, message, help)
-    } else {
-        Check::warn(name, message, help)
-    }
+fn problem(name: &str, traffic: &Traffic, message: String, help: String) -> Check {
+    if traffic.nodes.is_empty() { Check::fail(name, message, help) } else { Check::warn(name, message, help) }
 }
 
 /// Checks whether sent datagrams return.
-fn check_group(
-    config: &Config,
-    observation: &Observation,
-    sent: Result<(), (String, &'static str)>,
-) -> Check {
+fn check_group(config: &Config, traffic: &Traffic, sent: Result<(), (String, &'static str)>) -> Check {
     let name = if config.broadcast_only { "broadcast" } else { "multicast" };
     let groups = shown(config.multicast_addr.iter());
-    if observation.has_probe {
+    if traffic.has_probe {
         let by = config.multicast_if.map(|address| format!(" on the interface of {address}"));
         return Check::pass(name, format!("datagrams to {groups} return{}", by.unwrap_or_default()));
     }
@@ -253,15 +245,15 @@ fn check_group(
         config.port
     );
     if config.unicast.is_empty() {
-        problem(name, observation, message, help)
+        problem(name, traffic, message, help)
     } else {
         Check::warn(name, message, help)
     }
 }
 
 /// Checks whether other nodes use another strategy or another secret.
-fn check_secret(config: &Config, kind: StrategyKind, observation: &Observation) -> Option<Check> {
-    let unreadable = observation.unreadable.iter().find_map(|(format, from)| Some((*format, from.first()?)));
+fn check_secret(config: &Config, kind: StrategyKind, traffic: &Traffic) -> Option<Check> {
+    let unreadable = traffic.unreadable.iter().find_map(|(format, from)| Some((*format, from.first()?)));
     let is_protected = kind == StrategyKind::Authenticated || !config.secret.is_empty();
     let Some((format, from)) = unreadable else {
         return is_protected
@@ -289,15 +281,15 @@ fn check_secret(config: &Config, kind: StrategyKind, observation: &Observation) 
             "give all nodes the same secret; also compare the line breaks in the files",
         ),
     };
-    Some(problem("secret", observation, message, help.to_owned()))
+    Some(problem("secret", traffic, message, help.to_owned()))
 }
 
-fn check_cluster(local: &LocalNode, observation: &Observation) -> Option<Check> {
-    let (other, from) = observation.clusters.first_key_value()?;
+fn check_cluster(local: &LocalNode, traffic: &Traffic) -> Option<Check> {
+    let (other, from) = traffic.clusters.first_key_value()?;
     let other: String = other.chars().take(80).collect();
     let message =
         format!("{from} belongs to cluster {other:?}, and this node to cluster {:?}", local.cluster);
-    if observation.nodes.is_empty() {
+    if traffic.nodes.is_empty() {
         let help =
             format!("if both belong together, set cluster = {other:?} here, or {:?} there", local.cluster);
         Some(Check::fail("cluster", message, help))
@@ -307,42 +299,42 @@ fn check_cluster(local: &LocalNode, observation: &Observation) -> Option<Check> 
 }
 
 /// Checks whether nodes are excluded by the configuration.
-fn check_excluded(config: &Config, observation: &Observation) -> Vec<Check> {
+fn check_excluded(config: &Config, traffic: &Traffic) -> Vec<Check> {
     let mut checks = Vec::new();
-    for (group, from) in &observation.elsewhere {
+    for (group, from) in &traffic.elsewhere {
         let groups = shown(config.multicast_addr.iter());
         let message = format!("{from} sends heartbeats to {group}, but this topology uses {groups}");
         let help = format!("remove multicast_addr, or add \"{group}\" to it");
-        checks.push(problem("group", observation, message, help));
+        checks.push(problem("group", traffic, message, help));
     }
-    if !observation.not_allowed.is_empty() {
-        let message = format!("the option allow excludes {}", shown(observation.not_allowed.iter()));
+    if !traffic.not_allowed.is_empty() {
+        let message = format!("the option allow excludes {}", shown(traffic.not_allowed.iter()));
         checks.push(Check::warn("allow", message, "if these nodes belong here, add their networks to allow"));
     }
     checks
 }
 
-fn check_name(local: &LocalNode, observation: &Observation) -> Option<Check> {
-    let mut incarnations: BTreeSet<u64> = observation.own.keys().copied().collect();
+fn check_name(local: &LocalNode, traffic: &Traffic) -> Option<Check> {
+    let mut incarnations: BTreeSet<u64> = traffic.own.keys().copied().collect();
     incarnations.extend((local.incarnation > 0).then_some(local.incarnation));
     if incarnations.len() < 2 {
         return None;
     }
     let name = local.name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let from: BTreeSet<_> = observation.own.values().collect();
+    let from: BTreeSet<_> = traffic.own.values().collect();
     let message = format!("{} nodes use the name {name}, at {}", incarnations.len(), shown(from.into_iter()));
     Some(Check::fail("same name", message, "give each node its own name in [node]"))
 }
 
 /// Checks whether the clocks agree. Incarnations are times by the clock of each machine.
-fn check_clocks(observation: &Observation) -> Option<Check> {
+fn check_clocks(traffic: &Traffic) -> Option<Check> {
     let help = "synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'";
-    if let Some((name, skew)) = observation.skewed.first_key_value() {
+    if let Some((name, skew)) = traffic.skewed.first_key_value() {
         let message =
             format!("the clock of {name} differs by {} s, so its heartbeats are ignored", skew.as_secs());
         return Some(Check::fail("clocks", message, help));
     }
-    let starts = observation.nodes.iter().filter_map(|(name, start)| Some((name, (*start)?)));
+    let starts = traffic.nodes.iter().filter_map(|(name, start)| Some((name, (*start)?)));
     let times: Vec<_> = starts.filter(|(_, start)| TIMES.contains(start)).collect();
     let (name, latest) = times.iter().max_by_key(|(_, start)| *start)?;
     let ahead = Duration::from_millis(latest.saturating_sub(timestamp(now().wall)));

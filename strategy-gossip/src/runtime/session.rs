@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     config::{Config, StrategyKind},
-    health::{Health, Problem},
+    health::{Problem, Problems},
     protection::Format,
     protocol::{ALL, Protocol, Received, Tally},
 };
@@ -43,7 +43,7 @@ const PROBLEM_SHOWN_FOR: Duration = Duration::from_secs(15);
 
 /// Running topology.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct RunningTopology {
     config: Config,
     ctx: Context,
     protocol: Protocol,
@@ -55,7 +55,7 @@ pub(super) struct Session {
     received_at: Instant,
     /// End of the first heartbeat interval, if it is in the future. Until then, nodes may still be unknown.
     complete_at: Option<Instant>,
-    health: Health,
+    health: Problems,
     /// Address from which own heartbeats return.
     own_address: Option<Ipv4Addr>,
     /// Time of the last change of the local node.
@@ -70,7 +70,7 @@ pub(super) struct Session {
     buffer: Vec<u8>,
 }
 
-impl Session {
+impl RunningTopology {
     pub(super) fn new(config: Config, kind: StrategyKind, ctx: Context, now: Now) -> Self {
         let mut session = Self {
             // The keys of this hasher come from the random generator of the system.
@@ -80,7 +80,7 @@ impl Session {
             secret_due: now.instant,
             received_at: now.instant,
             complete_at: now.instant.checked_add(config.heartbeat_interval.get()),
-            health: Health::default(),
+            health: Problems::default(),
             own_address: None,
             local_since: now.instant,
             logged: Vec::new(),

@@ -140,7 +140,10 @@ impl OpenSocket {
         to: SocketAddrV4,
         is_private: bool,
     ) -> Result<(), SocketError> {
-        let socket = self.private.as_ref().filter(|_| is_private).unwrap_or(&self.shared);
+        let socket = match &self.private {
+            Some(private) if is_private => private,
+            _ => &self.shared,
+        };
         // tokio cannot send until it has seen the socket ready.
         let sent = match SockRef::from(socket).send_to(datagram, &to.into()) {
             Err(err) if err.kind() == ErrorKind::WouldBlock => {

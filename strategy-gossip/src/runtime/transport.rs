@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    health::{Health, Problem},
+    health::{Problem, Problems},
     protocol::{Recipients, Transmit},
 };
 
@@ -79,7 +79,7 @@ impl Transport {
 
     /// Opens the socket, or opens it again. If a group cannot be joined, the socket is used for unicast
     /// meanwhile. Returns the private port, if there is one.
-    pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Health) -> Option<u16> {
+    pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Problems) -> Option<u16> {
         // The old socket would receive a part of the datagrams.
         self.socket = None;
         self.retry_at = None;
@@ -107,7 +107,7 @@ impl Transport {
     }
 
     /// Handles a socket that cannot receive any more.
-    pub(super) fn close(&mut self, now: Instant, source: io::Error, health: &mut Health) {
+    pub(super) fn close(&mut self, now: Instant, source: io::Error, health: &mut Problems) {
         self.socket = None;
         self.retry(now, Problem::Socket, &OpenSocket::receive_error(source), health);
     }
@@ -138,7 +138,7 @@ impl Transport {
     }
 
     /// Sends datagrams, without waiting.
-    pub(super) fn send(&mut self, now: Instant, transmits: Vec<Transmit>, health: &mut Health) -> Sent {
+    pub(super) fn send(&mut self, now: Instant, transmits: Vec<Transmit>, health: &mut Problems) -> Sent {
         let mut count = Sent::default();
         let Some(socket) = &mut self.socket else { return count };
         let (mut group_error, mut unicast_error, mut is_configured) = (None, None, false);
@@ -195,7 +195,7 @@ impl Transport {
     }
 
     /// Schedules another attempt to open the socket.
-    fn retry(&mut self, now: Instant, problem: Problem, err: &SocketError, health: &mut Health) {
+    fn retry(&mut self, now: Instant, problem: Problem, err: &SocketError, health: &mut Problems) {
         health.set(problem, err.reason());
         if self.retry_at.is_none() {
             self.failures = self.failures.saturating_add(1);
@@ -216,7 +216,7 @@ mod tests {
         (receiver, port)
     }
 
-    fn send_hello(transport: &mut Transport, health: &mut Health) -> u64 {
+    fn send_hello(transport: &mut Transport, health: &mut Problems) -> u64 {
         let hello = Transmit { datagram: b"hello".to_vec(), to: Recipients::Configured(Vec::new()) };
         transport.send(crate::runtime::now().instant, vec![hello], health).sent
     }
@@ -231,7 +231,7 @@ mod tests {
             unicast: vec![format!("127.0.0.1:{port}").parse().unwrap()],
             ..Config::default()
         };
-        let (now, mut health) = (crate::runtime::now().instant, Health::default());
+        let (now, mut health) = (crate::runtime::now().instant, Problems::default());
         let mut transport = Transport::new(&config, false, now);
         transport.open(now, &config, &mut health);
         assert!(health.has(Problem::Socket));
@@ -251,7 +251,7 @@ mod tests {
             unicast: vec!["127.0.0.1".parse().unwrap()],
             ..Config::default()
         };
-        let (now, mut health) = (crate::runtime::now().instant, Health::default());
+        let (now, mut health) = (crate::runtime::now().instant, Problems::default());
         let mut transport = Transport::new(&config, false, now);
         transport.open(now, &config, &mut health);
         // 127.0.0.0/8 belongs to this machine. Only the last address has a receiver.

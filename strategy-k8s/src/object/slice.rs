@@ -111,6 +111,6 @@ pub(super) fn pod_of(target: Option<TargetRef>, namespace: &Arc<str>) -> (Option
     };
     let other = target.namespace.as_deref().filter(|other| **other != **namespace && !other.is_empty());
     let namespace = other.map_or_else(|| Arc::clone(namespace), Into::into);
-    let name = target.name.filter(|_| target.kind == "Pod");
+    let name = if target.kind == "Pod" { target.name } else { None };
     (name.map(|name| PodRef { name, uid: target.uid }), namespace)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_sdk::{Node, NodeName};
 
-use crate::{endpoint::Endpoint, naming::NamingError, object::ObjectKey, observation::Observation};
+use crate::{endpoint::Endpoint, naming::NamingError, object::ObjectKey, observation::ObservedPod};
 
 /// Identity of a pod. For an address without a pod, it is the address.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -15,7 +15,7 @@ pub(super) struct PodKey(Arc<str>);
 pub(super) struct PodEntry {
     /// Observations, sorted by object. A vector, because most pods have one to three: a B-tree node would
     /// allocate space for eleven.
-    pub(super) observations: Vec<(Arc<ObjectKey>, Observation)>,
+    pub(super) observations: Vec<(Arc<ObjectKey>, ObservedPod)>,
     /// State that follows from the observations.
     pub(super) state: PodState,
 }

@@ -98,7 +98,9 @@ fn neither_a_wildcard_nor_a_virtual_address_becomes_a_node() {
     assert!(!short.reports().iter().any(has_nodes), "the wildcard of corp.test is a node");
     let hosts =
         [service("myapp"), service("myapp.demo"), dns("myapp.demo.svc"), dns("myapp.demo.svc.cluster.local")];
-    hosts.iter().for_each(|host| assert_eq!(host.next_view().unwrap().names(), [""; 0]));
+    for host in &hosts {
+        assert_eq!(host.next_view().unwrap().names(), [""; 0]);
+    }
     for replicas in [1, 0] {
         let pods = deployment.scale(replicas);
         for host in hosts.iter().chain([&short]) {

@@ -83,7 +83,8 @@ impl SeenRequest {
 
     fn requirements(&self, selector: &str) -> impl Iterator<Item = (&str, &str)> {
         self.query_value(selector).split_terminator(',').map(|text| {
-            let equality = text.split_once('=').filter(|_| !text.contains("!=") && !text.contains("=="));
+            let equality =
+                if !text.contains("!=") && !text.contains("==") { text.split_once('=') } else { None };
             equality.unwrap_or_else(|| panic!("the selector {text:?} needs a real server"))
         })
     }

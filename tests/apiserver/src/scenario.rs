@@ -98,7 +98,7 @@ impl Step {
     /// Returns the slice after this step. After a deletion, there is none.
     #[must_use]
     pub fn slice(&self) -> Option<&Value> {
-        Some(&self.slice).filter(|_| !self.is_deletion)
+        if self.is_deletion { None } else { Some(&self.slice) }
     }
 
     /// Returns the addresses of all pods whose conditions match.

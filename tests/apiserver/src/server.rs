@@ -168,7 +168,9 @@ impl ApiServer {
     }
 
     fn signal(&self, signal: &Signal) {
-        self.state().watches.iter().for_each(|watch| watch.send(signal.clone()));
+        for watch in &self.state().watches {
+            watch.send(signal.clone());
+        }
     }
 }
 

@@ -49,7 +49,9 @@ async fn watch_events_are_as_recorded() {
     let changes = |lines: &str| {
         let mut events: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         events.retain(|event| event["type"] != "BOOKMARK");
-        events.iter_mut().for_each(|event| event["object"]["metadata"]["resourceVersion"] = Value::Null);
+        for event in &mut events {
+            event["object"]["metadata"]["resourceVersion"] = Value::Null;
+        }
         events
     };
     let recorded = changes(&Recording::open("watch-pods.jsonl").body);

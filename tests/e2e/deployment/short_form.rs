@@ -158,7 +158,9 @@ fn a_list_replaces_the_secret_without_a_down() {
         };
         let mut hosts = [1, 2].map(|machine| start(machine, "'old'"));
         let names = ["web@10.77.0.1", "web@10.77.0.2"];
-        hosts.iter().for_each(|host| host.wait_up(&names));
+        for host in &hosts {
+            host.wait_up(&names);
+        }
         for (host, list) in
             ["['old', 'new']", "['new', 'old']", "'new'"].into_iter().flat_map(|it| [(0, it), (1, it)])
         {

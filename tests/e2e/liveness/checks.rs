@@ -78,7 +78,9 @@ fn an_explicit_threshold_also_applies_to_refused_connections() {
     let options = format!("http = {:?}\ninterval = \"20ms\"", server.url("/"));
     let [default, explicit] =
         ["", "failure_threshold = 1000000"].map(|more| Checked::start(&format!("{options}\n{more}")));
-    [&default, &explicit].iter().for_each(|checked| checked.host.wait_up(&[NODE]));
+    for checked in &[&default, &explicit] {
+        checked.host.wait_up(&[NODE]);
+    }
     drop(server);
     default.wait_failure("Connection refused");
     drop(default);
@@ -166,9 +168,13 @@ fn https_verifies_the_certificate_and_sends_the_current_headers() {
         start(&format!("ca_file = {ca:?}\nheaders.host = \"shop.example\"")),
         start("tls_skip_verify = true"),
     ];
-    passing.iter().for_each(|checked| checked.wait_failure("HTTP status 401"));
+    for checked in &passing {
+        checked.wait_failure("HTTP status 401");
+    }
     write_file(&token, "new");
-    passing.iter().for_each(|checked| checked.host.wait_up(&[NODE]));
+    for checked in &passing {
+        checked.host.wait_up(&[NODE]);
+    }
 }
 
 #[test]

@@ -60,7 +60,9 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
 
         lab.filter(3, "");
         hosts[2].restart();
-        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        for host in &hosts {
+            host.wait_up(&nodes);
+        }
     });
 }
 
@@ -71,7 +73,9 @@ fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
         let plugins = Plugins::with(&[EPMD]);
         let nodes = ["a@localhost", "b@localhost", "c@localhost", "d@localhost"].map(str::to_owned);
         let hosts = nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
-        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        for host in &hosts {
+            host.wait_up(&nodes);
+        }
         hosts[3].signal(Signal::STOP);
         wait_state(&hosts[..3], &nodes[3], "down", "frozen");
         hosts[3].signal(Signal::CONT);
@@ -283,22 +287,24 @@ fn no_member_goes_down_in_a_rollout_of_the_failure_detector() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn the_later_of_two_starts_is_the_member_and_a_restart_passes_through_down() {
+fn the_later_of_two_incarnations_is_the_member_and_a_restart_passes_through_down() {
     lab::run(1, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let nodes = ["a@localhost", "b@localhost", "c@localhost"].map(str::to_owned);
         let [first, second, earlier] =
             nodes.each_ref().map(|node| start(lab, 1, &plugins, (node, &nodes), SECRET));
         let observers = [first, second];
-        observers.iter().for_each(|host| host.wait_up(&nodes));
+        for host in &observers {
+            host.wait_up(&nodes);
+        }
         let later = start(lab, 1, &plugins, (&nodes[2], &nodes), SECRET);
         later.wait_up(&nodes);
         let incarnation = later.view().incarnation(&nodes[2]);
         for host in &observers {
-            host.wait("the later start", |view| view.incarnation(&nodes[2]) == incarnation);
+            host.wait("the later incarnation", |view| view.incarnation(&nodes[2]) == incarnation);
         }
         earlier.terminate();
-        // The leave message of the earlier start arrives before this change.
+        // The leave message of the earlier incarnation arrives before this change.
         later.cli("attributes role=api");
         for host in &observers {
             host.wait("the change", |view| view.members[&nodes[2]]["attributes"]["role"] == "api");
@@ -331,7 +337,9 @@ fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
         let names = (1..=7).map(|n| lab.node(n)).chain([format!("other@{}", lab.address(8))]);
         let hosts: Vec<_> =
             names.zip(1..).map(|(name, n)| start(lab, n, &plugins, (&name, &nodes), SECRET)).collect();
-        nodes[1..7].iter().for_each(|node| wait_liveness(&hosts[..1], node, "alive"));
+        for node in &nodes[1..7] {
+            wait_liveness(&hosts[..1], node, "alive");
+        }
         wait_liveness(&hosts[..1], &nodes[8], "unanswered");
         lab.filter(1, &format!("ip saddr {} tcp dport 7950 drop", lab.address(5)));
         lab.filter(3, "udp dport 7950 drop");
@@ -374,7 +382,9 @@ fn gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
         // The last two daemons share the port of gossip, and no name resolves.
         let nodes = ["a@a.invalid", "b@b.invalid", "c@b.invalid"];
         let hosts = [start(1, nodes[0], SECRET), start(2, nodes[1], SECRET), start(2, nodes[2], "")];
-        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        for host in &hosts {
+            host.wait_up(&nodes);
+        }
         wait_liveness(&hosts[..1], nodes[1], "alive");
         let first = &hosts[0];
         first.wait_for("c", || (first.members()["unwatched"] == serde_json::json!([nodes[2]])).then_some(()));
@@ -405,7 +415,9 @@ fn without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up(
             .collect();
         hosts[5].wait_up(&nodes);
         for host in &hosts[..5] {
-            nodes[..5].iter().for_each(|node| wait_state(slice::from_ref(host), node, "up", ""));
+            for node in &nodes[..5] {
+                wait_state(slice::from_ref(host), node, "up", "");
+            }
             host.wait_for("the warning", || host.log().contains("node answers only by TCP").then_some(()));
             let view = host.view();
             assert_eq!((view.count("node_down"), view.state(&nodes[5])), (0, Some("discovered")), "{view}");
@@ -421,7 +433,9 @@ fn doctor_names_a_wrong_advertised_address_on_both_nodes() {
         let wrong = format!("{SECRET}\nadvertise = \"10.77.0.2:9999\"");
         let hosts =
             [(1, SECRET), (2, &wrong)].map(|(n, more)| start(lab, n, &plugins, (&lab.node(n), &nodes), more));
-        hosts.iter().for_each(|host| host.wait_up(&nodes));
+        for host in &hosts {
+            host.wait_up(&nodes);
+        }
         assert_eq!(
             diagnose(lab, 1, &hosts[0], &plugins),
             ["fail: n2@10.77.0.2 at 10.77.0.2:9999: its daemon runs, but does not answer at its address"]

@@ -82,7 +82,9 @@ fn roll_out(cluster: &Cluster<'_>) {
         wait_state(&observer, &old.node, None);
     }
     let nodes: Vec<_> = pods.iter().map(|pod| &pod.node).collect();
-    pods.iter().for_each(|pod| pod.sidecar.wait_up(&nodes));
+    for pod in &pods {
+        pod.sidecar.wait_up(&nodes);
+    }
     recipe::check_rollout(&observer, 3);
 }
 

@@ -125,7 +125,7 @@ pub(super) fn two_processes_with_one_name(config: &str, plugin: &str) {
     observer.wait_up(&[name]);
     let first = observer.view().incarnation(name);
     let _later = start(&plugins, config, name);
-    observer.wait("the later start", |view| view.incarnation(name) > first && view.up().contains(name));
+    observer.wait("the later incarnation", |view| view.incarnation(name) > first && view.up().contains(name));
     let downs = observer.view().count("node_down");
     let lists = observer.counter("t", "lists");
     observer.wait_for("more lists", || (observer.counter("t", "lists") > lists + 3).then_some(()));

@@ -146,14 +146,14 @@ impl Cluster {
         self.start_daemon(host);
     }
 
-    /// Starts a node again on another machine, while its earlier start runs on. Returns the number that the
-    /// earlier start has from now on.
+    /// Starts a node again on another machine, while its earlier incarnation runs on. Returns the number that the
+    /// earlier incarnation has from now on.
     pub fn start_successor(&mut self, host: usize) -> usize {
         let earlier = self.add(self.hosts[host].name.clone().as_str());
         self.hosts.swap(host, earlier);
         self.hosts[earlier].is_replaced = true;
         self.planned.values_mut().filter(|it| it.host == host).for_each(|it| it.host = earlier);
-        // The clock may have been ahead at the earlier start, so it does not give the later incarnation.
+        // The clock may have been ahead at the first start, so it does not give the later incarnation.
         let incarnation = self.hosts[earlier].application.incarnation + 1;
         self.hosts[host].application = Application { incarnation, ..Application::default() };
         self.hosts[host].saved = Snapshot::default();
@@ -374,9 +374,9 @@ impl Cluster {
     /// multicast, and the first host is the seed.
     fn transmit(&mut self, host: usize, transmit: Transmit) {
         let datagram = Datagram { from: self.hosts[host].address, content: transmit.datagram.into() };
-        self.recorded
-            .iter_mut()
-            .for_each(|recorded| recorded.push((datagram.from, datagram.content.to_vec())));
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push((datagram.from, datagram.content.to_vec()));
+        }
         let has_multicast = self.options.config.unicast.is_empty();
         let (is_configured, addresses) = match transmit.to {
             Recipients::Configured(learned) => (true, learned),
@@ -469,7 +469,10 @@ impl Cluster {
         let Planned { host, start, input } = planned;
         let machine = &mut self.hosts[host];
         let (now, true_time) = (machine.clock.at(self.now), self.now);
-        let Some(daemon) = machine.daemon.as_mut().filter(|_| machine.start == start) else { return };
+        if machine.start != start {
+            return;
+        }
+        let Some(daemon) = &mut machine.daemon else { return };
         if let Some((_, inputs)) = &mut machine.frozen {
             if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(..))
             {
@@ -499,13 +502,14 @@ impl Cluster {
                 }
             }
             Input::Port(id, port) => {
-                daemon
-                    .detector
-                    .iter_mut()
-                    .for_each(|(detector, _)| detector.handle_port(id, port, now.instant));
+                if let Some((detector, _)) = &mut daemon.detector {
+                    detector.handle_port(id, port, now.instant);
+                }
             }
             Input::Timeout => {
-                daemon.detector.iter_mut().for_each(|(detector, _)| detector.handle_timeout(now.instant));
+                if let Some((detector, _)) = &mut daemon.detector {
+                    detector.handle_timeout(now.instant);
+                }
                 daemon.due.take_if(|due| *due <= true_time);
                 daemon.membership.handle_timeout(now);
             }
@@ -545,14 +549,18 @@ impl Cluster {
         let probes = daemon.follow_detector(now);
         let (datagrams, effects, events) = daemon.follow(now);
         let has_work = !effects.is_empty() || !events.is_empty();
-        probes.into_iter().for_each(|probe| self.send_probe(host, probe));
+        for probe in probes {
+            self.send_probe(host, probe);
+        }
         for datagram in datagrams {
             self.transmit(host, datagram);
         }
         for event in events {
             self.note(host, event);
         }
-        effects.into_iter().for_each(|effect| self.connect(host, effect));
+        for effect in effects {
+            self.connect(host, effect);
+        }
         if has_work {
             return self.follow(host);
         }

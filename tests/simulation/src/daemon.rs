@@ -87,7 +87,11 @@ impl Daemon {
             gossip: (!options.omits_gossip).then(|| Protocol::new(&options.config, seed, now)),
             registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
-            detector: node(&local).filter(|_| options.detects).map(|node| detector(node, &saved, seed, now)),
+            detector: if options.detects {
+                node(&local).map(|node| detector(node, &saved, seed, now))
+            } else {
+                None
+            },
             only_answers: options.only_answers,
             retain_at: now.instant,
             local,
@@ -172,11 +176,17 @@ impl Daemon {
 
     fn publish_local(&mut self, now: Now) {
         let Some(node) = node(&self.local) else { return };
-        self.gossip.iter_mut().for_each(|gossip| gossip.set_local(self.local.clone(), now.instant));
-        self.registry.iter_mut().for_each(|registry| registry.handle_local(Some(node.clone()), now.instant));
+        if let Some(gossip) = &mut self.gossip {
+            gossip.set_local(self.local.clone(), now.instant);
+        }
+        if let Some(registry) = &mut self.registry {
+            registry.handle_local(Some(node.clone()), now.instant);
+        }
         self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
         self.membership.set_local(node.clone(), now);
-        if let Some((detector, _)) = self.detector.as_mut().filter(|_| !is_watcher(&node)) {
+        if let Some((detector, _)) = &mut self.detector
+            && !is_watcher(&node)
+        {
             detector.set_local(Description::new(node, true), now.instant);
         }
     }
@@ -218,7 +228,9 @@ impl Daemon {
         let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
-        if let Some((detector, _)) = self.detector.as_mut().filter(|_| !self.only_answers) {
+        if let Some((detector, _)) = &mut self.detector
+            && !self.only_answers
+        {
             for name in self.membership.take_confirmations() {
                 detector.confirm_member(&name, now.instant);
             }

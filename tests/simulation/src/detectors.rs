@@ -115,7 +115,9 @@ enum Input {
 
 impl Simulated {
     fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
-        self.guard.iter_mut().for_each(|guard| guard.handle_message(&self.detector, from, &message, now));
+        if let Some(guard) = &mut self.guard {
+            guard.handle_message(&self.detector, from, &message, now);
+        }
         self.detector.handle_message(from, message, now);
     }
 }
@@ -355,7 +357,9 @@ impl Detectors {
         let name = self.nodes[other].name.clone();
         let Simulated { detector, guard, .. } = &mut self.nodes[node];
         detector.set_connected(&name, is_connected);
-        if let Some(guard) = guard.as_mut().filter(|_| is_connected) {
+        if let Some(guard) = guard
+            && is_connected
+        {
             guard.end_wait(&name);
         }
         self.follow(node);
@@ -366,7 +370,9 @@ impl Detectors {
         let (name, deadline) =
             (self.nodes[other].name.clone(), self.origin + self.now + Duration::from_secs(2));
         if self.nodes[node].machine == Machine::Running {
-            self.nodes[node].guard.iter_mut().for_each(|guard| guard.request_dial(&name, is_new, deadline));
+            if let Some(guard) = &mut self.nodes[node].guard {
+                guard.request_dial(&name, is_new, deadline);
+            }
             self.follow(node);
         }
     }
@@ -523,9 +529,9 @@ impl Detectors {
         let names = |nodes: Vec<usize>| nodes.into_iter().map(|it| self.nodes[it].name.clone()).collect();
         let test = ConnectionTest { connected: names(self.erlang.nodes(node)), silent: names(silent) };
         let Simulated { detector, guard, .. } = &mut self.nodes[node];
-        guard
-            .iter_mut()
-            .for_each(|guard| guard.handle_test(detector, Some(test.clone()), self.origin + self.now));
+        if let Some(guard) = guard {
+            guard.handle_test(detector, Some(test), self.origin + self.now);
+        }
     }
 
     fn follow(&mut self, node: usize) {
@@ -541,7 +547,9 @@ impl Detectors {
                         let is_dropped = to.address.port() != PORT
                             || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
                             || (to.transport == Transport::Tcp && self.blocked.contains(&(other, node)));
-                        if let Some(delay) = self.transmit(node, other).filter(|_| !is_dropped) {
+                        if let Some(delay) = self.transmit(node, other)
+                            && !is_dropped
+                        {
                             self.deliver(delay, other, from, &message);
                         }
                     }
@@ -561,7 +569,9 @@ impl Detectors {
                 }
                 Output::Observed(name, observation) if self.is_formed => {
                     let Simulated { detector, guard, .. } = &mut self.nodes[node];
-                    guard.iter_mut().for_each(|it| it.handle_liveness(detector, observation.liveness()));
+                    if let Some(it) = guard {
+                        it.handle_liveness(detector, observation.liveness());
+                    }
                     let subject = name.host().parse().unwrap_or_default();
                     // As in a daemon, a dead member is not expected to answer.
                     if observation.liveness().is_dead() {
@@ -584,7 +594,10 @@ impl Detectors {
         }
         let Simulated { detector, guard, .. } = &self.nodes[node];
         let of_guard = guard.as_ref().and_then(|guard| guard.poll_timeout(detector));
-        let due = of_guard.into_iter().fold(detector.poll_timeout(), Instant::min);
+        let due = match of_guard {
+            Some(due) => due.min(detector.poll_timeout()),
+            None => detector.poll_timeout(),
+        };
         let due = due.saturating_duration_since(self.origin).max(self.now);
         if self.nodes[node].buffer.is_none() && self.nodes[node].due.is_none_or(|planned| due < planned) {
             self.nodes[node].due = Some(due);

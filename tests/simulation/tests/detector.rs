@@ -372,7 +372,7 @@ fn a_node_that_only_sends_is_reported_and_stays_dead() {
         cluster.blocked.extend((1..size).map(|other| (other, 0)));
         cluster.run_until(DETECTION_MAX, |cluster| (1..size).all(|node| !cluster.sees(node, 0)));
         cluster.run_for(ms(60_000));
-        // A new start is no proof either.
+        // A new incarnation is no proof either.
         cluster.set(0, Machine::Killed);
         cluster.set(0, Machine::Running);
         cluster.run_for(ms(60_000));
@@ -416,7 +416,7 @@ fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_
 }
 
 #[test]
-fn the_death_of_an_earlier_start_does_not_hide_that_of_a_start_that_answered_only_others() {
+fn the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_that_answered_only_others() {
     for mut cluster in clusters(&[3, 5, 40]) {
         for incarnation in [1, 2] {
             cluster.start_as(0, incarnation);

@@ -156,7 +156,7 @@ fn sim_large_a_crash_is_noticed_within_the_time_out_of_the_cluster() {
     assert!(noticed > TIMEOUT, "after {noticed:?}");
 }
 
-/// The wall clock only decides which of two starts is the later one. A corrected clock makes the later start
+/// The wall clock only decides which of two incarnations is the later one. A corrected clock makes the later incarnation
 /// appear as the earlier one.
 #[test]
 fn a_node_returns_after_its_clock_was_corrected() {
@@ -617,7 +617,9 @@ fn recorded_datagrams_change_nothing_also_after_a_restart_of_either_daemon() {
     }
     let recorded = cluster.recorded.take().unwrap();
     for restarted in [&[][..], &[0], &[1, 2], &[0, 1, 2]] {
-        restarted.iter().for_each(|host| cluster.restart_daemon(*host));
+        for host in restarted {
+            cluster.restart_daemon(*host);
+        }
         let states = |cluster: &Cluster| [0, 1, 2].map(|host| cluster.members(host).members);
         let (before, losses) = (states(&cluster), cluster.losses.len());
         for number in 0..count {

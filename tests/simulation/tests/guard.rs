@@ -338,11 +338,19 @@ fn sim_no_report_of_a_returning_node_reaches_the_other_side() {
         let (size, cut, is_paused) = (random.usize(3..8), random.usize(1..3), random.bool());
         let mut cluster = guarded(seed, size, ms(random.u64(..2) * 3_000));
         cluster.delay = (ms(random.u64(..50)), ms(random.u64(1..5)));
-        (0..cut).filter(|_| is_paused).for_each(|node| cluster.set(node, Machine::Frozen));
+        if is_paused {
+            for node in 0..cut {
+                cluster.set(node, Machine::Frozen);
+            }
+        }
         cluster.cut_off(0..cut);
         cluster.run_for(ms(random.u64(500..8_000)));
         cluster.blocked.clear();
-        (0..cut).filter(|_| is_paused).for_each(|node| cluster.set(node, Machine::Running));
+        if is_paused {
+            for node in 0..cut {
+                cluster.set(node, Machine::Running);
+            }
+        }
         // An order to close may be under way. A reset and a report together take longer.
         cluster.run_for(2 * cluster.delay.0 + cluster.delay.1);
         closed += usize::from(!closings(&cluster, &(0..size)).is_empty());
@@ -376,7 +384,9 @@ fn a_connected_node_takes_part_whatever_the_lists_contain() {
     for (seed, dead) in SEEDS.flat_map(|seed| [(seed, 0), (seed, 1), (seed, 2)]) {
         let mut cluster = Detectors::with(seed, 5, ms(800), |_, member| member != 0);
         cluster.guard(0..5, ms(0));
-        [0, 2, 3, 4].into_iter().for_each(|node| cluster.remove(node, 1));
+        for node in [0, 2, 3, 4] {
+            cluster.remove(node, 1);
+        }
         assert_eq!(cluster.obstacles(4), [""; 0]);
         cluster.set(dead, Machine::Off);
         cluster.run_until(CLOSING_MAX, |cluster| closings(cluster, &(0..5)).len() == 4);
@@ -436,7 +446,9 @@ fn a_machine_that_returns_without_its_daemon_is_dialled() {
         assert_eq!(dial(&mut cluster, 1, 0, false).0.is_ok(), is_dialled);
     }
     // The node connects by itself.
-    [false, true].into_iter().for_each(|is_connected| cluster.set_connected(2, 0, is_connected));
+    for is_connected in [false, true] {
+        cluster.set_connected(2, 0, is_connected);
+    }
     cluster.run_for(ms(100));
     assert_eq!(dial(&mut cluster, 2, 0, false).0, Ok(()));
 }

@@ -53,7 +53,7 @@ enum Harmless {
     LinkBreaks,
     OneNodeLosesTheStore,
     StoreFails,
-    EarlierStartStops,
+    EarlierIncarnationStops,
     DaemonRestarts,
     Reload,
 }
@@ -145,7 +145,7 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
             H::LinkBreaks,
             H::OneNodeLosesTheStore,
             H::StoreFails,
-            H::EarlierStartStops,
+            H::EarlierIncarnationStops,
             H::DaemonRestarts,
             H::Reload,
         ][..],
@@ -261,7 +261,7 @@ fn end_faults(cluster: &mut Cluster, setup: Setup, nodes: usize) {
     }
 }
 
-/// Begins the last phase. Returns the number of an earlier start that has ended.
+/// Begins the last phase. Returns the number of an earlier incarnation that has ended.
 fn begin(cluster: &mut Cluster, harmless: Harmless, setup: Setup) -> Option<usize> {
     let Setup { connects, detects, .. } = setup;
     cluster.losses.clear();
@@ -273,7 +273,7 @@ fn begin(cluster: &mut Cluster, harmless: Harmless, setup: Setup) -> Option<usiz
         }
         Harmless::OneNodeLosesTheStore if detects => cluster.without_store = [0].into(),
         Harmless::StoreFails => cluster.without_store = (0..usize::from(u8::MAX)).collect(),
-        Harmless::EarlierStartStops if !connects => {
+        Harmless::EarlierIncarnationStops if !connects => {
             let earlier = cluster.start_successor(0);
             cluster.run_until(RECOVERY_MAX, Cluster::agrees);
             cluster.losses.clear();

@@ -76,19 +76,22 @@ fn check_up(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) -> Outc
     rule("4: evidence confirms a member", has_proof, !decision.is_unconfirmed)?;
     rule(
         "4: a saved member has one probe",
-        evidence.probe == Probe::Lapsed && !has_proof,
+        evidence.probe == ProbeStatus::UnansweredSinceRestart && !has_proof,
         !is_up || is_list,
     )?;
     rule("4: the check passes", is_up, statements().all(|it| it.failure.is_none()))?;
     rule("4: it does not leave", is_up, statements().all(|it| it.readiness < Readiness::Leaving))?;
     let is_judged = match evidence.probe {
-        Probe::Dead { liveness: Liveness::Stopped, .. } => !facts.is_connected && !is_restored(evidence),
-        Probe::Dead { .. } => true,
-        probe => probe == Probe::Alive { is_damped: true },
+        ProbeStatus::Dead { liveness: Liveness::Stopped, .. } => {
+            !facts.is_connected && !is_restored(evidence)
+        }
+        ProbeStatus::Dead { .. } => true,
+        probe => probe == ProbeStatus::Alive { is_damped: true },
     };
     rule("9: a dead or damped member is not up", is_judged, !is_up)?;
     let serves = statements().all(|it| it == Service::default());
-    let is_undescribed = facts.has_connector && evidence.probe == Probe::Pending && !facts.has_heartbeats;
+    let is_undescribed =
+        facts.has_connector && evidence.probe == ProbeStatus::Pending && !facts.has_heartbeats;
     let is_undescribed = is_undescribed && !facts.was_up;
     rule("4: a connection waits for the first probe", is_undescribed, !is_up)?;
     rule(
@@ -109,8 +112,8 @@ fn check_other_states(evidence: &Evidence<'_>, facts: &Facts, decision: &Decisio
         state != MemberState::Down || code.is_some()
     })?;
     rule("a terminating member is leaving", facts.is_terminating, code == Some(ReasonCode::Terminating))?;
-    let has_gone =
-        evidence.description.readiness == Readiness::Left && matches!(evidence.probe, Probe::Dead { .. });
+    let has_gone = evidence.description.readiness == Readiness::Left
+        && matches!(evidence.probe, ProbeStatus::Dead { .. });
     rule("1: a node that left is leaving only until its daemon ends", has_gone && !facts.is_terminating, {
         state != MemberState::Leaving
     })?;
@@ -135,9 +138,11 @@ fn check_other_states(evidence: &Evidence<'_>, facts: &Facts, decision: &Decisio
 fn check_dialling(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) -> Outcome {
     let mut healthy = evidence.clone();
     healthy.description.failure = None;
-    healthy.sources.iter_mut().for_each(|source| source.service.failure = None);
+    for source in &mut healthy.sources {
+        source.service.failure = None;
+    }
     if facts.answers {
-        healthy.probe = Probe::Alive { is_damped: false };
+        healthy.probe = ProbeStatus::Alive { is_damped: false };
     }
     let is_ready = evidence.sources.iter().all(|source| source.service.readiness == Readiness::Ready)
         && evidence.description.readiness == Readiness::Ready;
@@ -175,7 +180,8 @@ fn check_removal(evidence: &Evidence<'_>, facts: &Facts, decision: &Decision) ->
             }
             Absence::Silent if is_restored(evidence) || has_flapped(evidence) => {}
             Absence::Silent => {
-                let latest = if let Probe::Dead { since: dead, .. } = evidence.probe { dead } else { since };
+                let latest =
+                    if let ProbeStatus::Dead { since: dead, .. } = evidence.probe { dead } else { since };
                 let stays = decided.removed_at.is_some_and(|at| at.instant >= latest.instant + HOUR);
                 rule("5: a crashed node stays for an hour", true, stays)?;
                 rule("5: and is removed then", true, wait.is_some_and(|wait| wait <= 2 * HOUR))?;
@@ -206,7 +212,7 @@ impl Facts {
         let any = |is: &dyn Fn(&Source<'_>) -> bool| evidence.sources.iter().any(is);
         let is_up = |it: ConnectionEvidence<'_>| it.reachability == Reachability::Up && it.reason.is_none();
         Self {
-            answers: matches!(evidence.probe, Probe::Alive { .. }),
+            answers: matches!(evidence.probe, ProbeStatus::Alive { .. }),
             has_heartbeats: any(&|it| (it.claim, it.status) == (Claim::Heartbeat, Status::Confirmed)),
             is_connected: any(&|it| it.connection.is_some_and(|it| is_up(it) && !it.is_restored)),
             has_connector: any(&|it| it.connection.is_some()),
@@ -260,18 +266,18 @@ impl Values {
 
     fn evidence<'a>(&'a self, sources: &[Source<'a>]) -> Vec<Evidence<'a>> {
         let since = self.start.later(Duration::from_secs(120));
-        let dead = |liveness, is_damped| Probe::Dead { liveness, since, is_damped };
+        let dead = |liveness, is_damped| ProbeStatus::Dead { liveness, since, is_damped };
         let probes = [
-            Probe::Pending,
-            Probe::Unanswered,
-            Probe::Lapsed,
-            Probe::Alive { is_damped: false },
-            Probe::Alive { is_damped: true },
+            ProbeStatus::Pending,
+            ProbeStatus::Unanswered,
+            ProbeStatus::UnansweredSinceRestart,
+            ProbeStatus::Alive { is_damped: false },
+            ProbeStatus::Alive { is_damped: true },
             dead(Liveness::Unreachable, false),
             dead(Liveness::Unreachable, true),
             dead(Liveness::Stopped, false),
             dead(Liveness::Frozen, false),
-            Probe::Unwatched,
+            ProbeStatus::Disabled,
         ];
         let is_watched = sources.iter().any(|source| source.claim == Claim::Exists);
         let histories = [
@@ -282,7 +288,7 @@ impl Values {
             (MemberState::Leaving, false),
         ];
         let mut all = Vec::new();
-        for probe in probes.into_iter().filter(|probe| !is_watched || *probe != Probe::Unwatched) {
+        for probe in probes.into_iter().filter(|probe| !is_watched || *probe != ProbeStatus::Disabled) {
             for description in services().take(if sources.len() == 1 { usize::MAX } else { 2 }) {
                 all.extend(histories.map(|(state, has_been_up)| {
                     let previous = (state, (state != MemberState::Up).then_some(&self.earlier));

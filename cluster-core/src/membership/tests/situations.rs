@@ -979,8 +979,8 @@ fn a_listed_node_restarts_quickly() {
 }
 
 #[test]
-fn two_starts_of_one_name_overlap() {
-    // The heartbeats show the later start first. It may have no failure detector.
+fn two_incarnations_of_one_name_overlap() {
+    // The heartbeats show the later incarnation first. It may have no failure detector.
     let mut cluster = Scenario::with_detector(NONE, true, "a/1");
     cluster.beat("a/2");
     cluster.events.clear();
@@ -988,7 +988,7 @@ fn two_starts_of_one_name_overlap() {
     cluster.declare("a/1", Stopped);
     cluster.check_no_events();
 
-    // The heartbeats of the later start are lost.
+    // The heartbeats of the later incarnation are lost.
     let mut cluster = Scenario::with_detector(NONE, true, "a/1");
     cluster.answer_probes("a/2");
     cluster.events.clear();
@@ -999,7 +999,7 @@ fn two_starts_of_one_name_overlap() {
     cluster.declare("a/2", Unreachable);
     cluster.check("a:down");
 
-    // After a restart of the daemon, the earlier start is the first to send a heartbeat.
+    // After a restart of the daemon, the earlier incarnation is the first to send a heartbeat.
     for has_detector in [false, true] {
         let mut cluster = Scenario::with_heartbeats(NONE, "a/2");
         cluster.use_detector(has_detector);
@@ -1010,7 +1010,7 @@ fn two_starts_of_one_name_overlap() {
         cluster.leave("a/1");
         cluster.wait(9);
         cluster.check_no_events();
-        // The later start has ended in the meantime.
+        // The later incarnation has ended in the meantime.
         cluster.wait(2);
         cluster.check("a:leaving");
     }
@@ -1133,7 +1133,7 @@ fn a_strategy_reports_a_node_as_silent() {
         cluster.code("a")
     };
     apply("a/2", "", "a");
-    // Neither an earlier start nor an unknown node changes anything.
+    // Neither an earlier incarnation nor an unknown node changes anything.
     apply("", "a/1 b", "a");
     assert_eq!(apply("", "a", "a:down"), Some(ReasonCode::Silent));
     apply("a/2", "a", "a");

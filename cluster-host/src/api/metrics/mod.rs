@@ -264,7 +264,7 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
     for topology in topologies {
         let named = topology.counters.iter().filter(|(name, _)| is_name(name));
         for (name, count) in named {
-            let result = name.strip_prefix(DATAGRAMS).filter(|_| topology.strategy == "gossip");
+            let result = if topology.strategy == "gossip" { name.strip_prefix(DATAGRAMS) } else { None };
             let (list, label) = match result {
                 Some(result) => (&mut datagrams, ("result", result)),
                 None => (&mut others, ("counter", name.as_str())),

@@ -20,7 +20,7 @@ use crate::{
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
     connectors,
     net::{AccessConfig, ListenAddress, Listener},
-    status::{Counters, NotReady, PluginUse, Readiness, ReadinessInputs, Ready},
+    status::{Counters, NotReady, PluginUse, ReadinessCheck, ReadinessInputs, Ready},
 };
 
 pub(crate) const EPOCH: Epoch = Epoch(0x0192_a5c7_d1e8_f402);
@@ -207,7 +207,7 @@ pub(crate) struct FakeHost {
     pub(crate) api_counters: Arc<ApiCounters>,
     node: NodeName,
     pub(crate) topologies: Vec<Topology>,
-    pub(crate) readiness: Readiness,
+    pub(crate) readiness: ReadinessCheck,
     pub(crate) counters: Counters,
     /// Response of `alive`. It never completes if this is `None`.
     pub(crate) alive: Option<bool>,
@@ -222,7 +222,7 @@ impl FakeHost {
             api_counters: Arc::default(),
             node: "a@h".parse().unwrap(),
             topologies: vec![topology()],
-            readiness: Readiness::default(),
+            readiness: ReadinessCheck::default(),
             counters: Counters::new(at(0), "shop"),
             alive: Some(true),
         }

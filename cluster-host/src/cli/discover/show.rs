@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_core::{Completeness, Node, Reason};
-use cluster_plugin::{Discovered, ProbeResult};
+use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::ConfigDuration;
 use serde::Serialize;
 
@@ -38,7 +38,7 @@ struct NodeJson<'a> {
 pub(super) fn json(
     strategy: &str,
     view: &Discovered,
-    result: &ProbeResult,
+    result: &DryRunResult,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let status = result.status.as_ref();
@@ -56,7 +56,7 @@ pub(super) fn json(
     writeln!(out)
 }
 
-pub(super) fn text(view: &Discovered, result: &ProbeResult, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn text(view: &Discovered, result: &DryRunResult, out: &mut dyn Write) -> io::Result<()> {
     let colour = Colour::of_stdout();
     let ttl = view.ttl.map(|ttl| format!(", for {}", ConfigDuration::from(ttl))).unwrap_or_default();
     writeln!(out, "{} view: {}{ttl}", completeness(view), count(view.nodes.len(), "node"))?;

@@ -140,7 +140,9 @@ impl Daemon {
         let Some(state) = self.state() else { return };
         add(Check::pass("daemon", format!("it responds at {}", state.address)));
         add(state.check_local_node());
-        state.check_disconnect().into_iter().for_each(add);
+        for check in state.check_disconnect() {
+            add(check);
+        }
         for (name, topology) in &state.topologies {
             report.add(Phase::Daemon, &Subject::topology(name.as_str()), check_health(topology));
         }
@@ -178,13 +180,13 @@ impl Daemon {
             Self::Running(state) => {
                 add(state.check_config(loaded));
                 add(state.check_local_node());
-                state.check_disconnect().into_iter().for_each(&mut add);
+                for check in state.check_disconnect() {
+                    add(check);
+                }
                 if let Some(config) = &loaded.config.failure_detector {
-                    state
-                        .check_failure_detector(config, &loaded.config.cluster)
-                        .await
-                        .into_iter()
-                        .for_each(add);
+                    for check in state.check_failure_detector(config, &loaded.config.cluster).await {
+                        add(check);
+                    }
                 }
                 for name in topologies {
                     if let Some(topology) = state.topologies.get(name) {

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use cluster_core::{Completeness, Health, NodeName, Reason};
-use cluster_plugin::{Discovered, ProbeResult};
+use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::Check;
 
 const NAME: &str = "discovery";
@@ -14,7 +14,7 @@ const NAMES_SHOWN_MAX: usize = 8;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Discovery<'a> {
     pub(super) strategy: &'a str,
-    pub(super) result: &'a ProbeResult,
+    pub(super) result: &'a DryRunResult,
     /// The local node.
     pub(super) own: Option<&'a NodeName>,
     /// Whether a check of the strategy itself failed or warned.
@@ -112,7 +112,7 @@ impl Discovery<'_> {
     /// Returns the reason if the strategy is not healthy.
     fn problem(&self) -> Option<&Reason> {
         let status = self.result.status.as_ref()?;
-        self.reason().filter(|_| matches!(status.health, Health::Degraded | Health::Denied))
+        if matches!(status.health, Health::Degraded | Health::Denied) { self.reason() } else { None }
     }
 
     fn others(&self) -> Option<Vec<&NodeName>> {

@@ -92,7 +92,10 @@ pub(super) async fn check(
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
         let is_warning = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
             && (cause == Some(Cause::NoListener) || (cause == Some(Cause::Silent) && !is_up));
-        let port = address.filter(|_| cause.is_some()).map_or_else(|| config.port.get(), SocketAddr::port);
+        let port = match address {
+            Some(address) if cause.is_some() => address.port(),
+            _ => config.port.get(),
+        };
         let is_in_name =
             |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
         let address = address.filter(|it| !is_in_name(it)).map(|address| format!(" at {address}"));

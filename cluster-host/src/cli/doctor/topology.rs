@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_core::{Node, NodeName, Reason, TopologyName};
-use cluster_plugin::{PluginHandle, PluginRegistry, Probe, open_plugin};
+use cluster_plugin::{DryRun, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
 
@@ -121,10 +121,10 @@ impl TopologyCheck<'_> {
         nodes
     }
 
-    fn probe(&self, component: &Component<'_>, subject: &Subject) -> Probe {
+    fn dry_run(&self, component: &Component<'_>, subject: &Subject) -> DryRun {
         let local = self.loaded.config.local_node(self.daemon.incarnation().unwrap_or_default());
         let label = subject.topology.clone().unwrap_or_default();
-        Probe::new(component.kind, component.name, component.config.to_value(), &label, local)
+        DryRun::new(component.kind, component.name, component.config.to_value(), &label, local)
     }
 
     /// Runs the checks of a strategy or a connector. Returns `None` if it has none.
@@ -134,8 +134,8 @@ impl TopologyCheck<'_> {
         subject: &Subject,
         node: Option<&Node>,
     ) -> Option<Vec<Check>> {
-        let probe = self.probe(component, subject);
-        let checks = probe.diagnose(&*component.plugin, node, self.time_limit).await;
+        let dry_run = self.dry_run(component, subject);
+        let checks = dry_run.diagnose(&*component.plugin, node, self.time_limit).await;
         checks.unwrap_or_else(|reason| {
             let details = format!("the checks of {} failed: {reason}", component.description);
             let fix = "see its log with --log-level debug, or increase --timeout";
@@ -146,11 +146,11 @@ impl TopologyCheck<'_> {
     /// Runs the strategy alone, and its own checks at the same time.
     async fn discover(&self, strategy: &Component<'_>, subject: &Subject, report: &mut Report) -> Nodes {
         let started = clock::now().instant;
-        let probe = async {
-            let result = self.probe(strategy, subject).run(&*strategy.plugin, self.time_limit).await;
+        let dry_run = async {
+            let result = self.dry_run(strategy, subject).run(&*strategy.plugin, self.time_limit).await;
             (result, clock::now().instant.saturating_duration_since(started))
         };
-        let (checks, (result, elapsed)) = join(self.diagnose(strategy, subject, None), probe).await;
+        let (checks, (result, elapsed)) = join(self.diagnose(strategy, subject, None), dry_run).await;
         let checks = checks.unwrap_or_default();
         let has_findings = checks.iter().any(|check| check.result >= CheckResult::Warn);
         for check in checks {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::{
     download::Location,
     scope::ScopeArgs,
-    store::{Package, Store, is_plain_name},
+    store::{Package, PluginStore, is_plain_name},
 };
 use crate::cli::{Exit, print_error};
 
@@ -75,10 +75,10 @@ pub(super) fn remove(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
 fn change(
     args: &ScopeArgs,
     out: &mut dyn Write,
-    operation: impl AsyncFnOnce(&Store) -> Result<String>,
+    operation: impl AsyncFnOnce(&PluginStore) -> Result<String>,
 ) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    match runtime.block_on(async { operation(&Store::open(args).await?).await }) {
+    match runtime.block_on(async { operation(&PluginStore::open(args).await?).await }) {
         Ok(summary) => writeln!(out, "{summary}")?,
         Err(error) => {
             print_error(&format_args!("{error:#}"));

@@ -47,7 +47,7 @@ pub(super) struct Package {
 }
 
 /// The last plugin directory of a daemon.
-pub(super) struct Store {
+pub(super) struct PluginStore {
     directory: PathBuf,
     is_new: bool,
     config: Config,
@@ -56,7 +56,7 @@ pub(super) struct Store {
     _lock: File,
 }
 
-impl Store {
+impl PluginStore {
     pub(super) async fn open(args: &ScopeArgs) -> Result<Self> {
         let Files { plugins: directories, config: file } = args.locate().await?;
         let shown = file.as_ref().map_or_else(|| "none".into(), |file| file.to_string_lossy());
@@ -285,7 +285,7 @@ impl Store {
     }
 }
 
-impl Drop for Store {
+impl Drop for PluginStore {
     fn drop(&mut self) {
         self.remove_staged();
         if self.is_new {

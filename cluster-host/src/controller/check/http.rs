@@ -37,7 +37,7 @@ pub(super) struct HttpCheck {
 }
 
 /// Idle connection. It is closed when this is dropped.
-pub(super) struct Connection {
+pub(super) struct IdleConnection {
     _sender: SendRequest<String>,
     driver: Fuse<BoxFuture<'static, ()>>,
 }
@@ -50,7 +50,7 @@ pub(super) struct StatusError(pub(super) StatusCode);
 struct Response {
     status: StatusCode,
     location: Option<HeaderValue>,
-    connection: Option<Connection>,
+    connection: Option<IdleConnection>,
 }
 
 impl HttpCheck {
@@ -63,7 +63,7 @@ impl HttpCheck {
     }
 
     /// Sends the request on a new connection. If it `keeps` the connection, and the server does too, returns it.
-    pub(super) async fn get(&mut self, keeps: bool) -> anyhow::Result<Option<Connection>> {
+    pub(super) async fn get(&mut self, keeps: bool) -> anyhow::Result<Option<IdleConnection>> {
         let headers = self.headers(keeps).await?;
         // The server builds its redirects from the header `host`.
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
@@ -78,7 +78,7 @@ impl HttpCheck {
             if !status.is_success() && !status.is_redirection() {
                 bail!(StatusError(status));
             }
-            let location = location.filter(|_| status.is_redirection());
+            let location = if status.is_redirection() { location } else { None };
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
             match target.map_err(|error| anyhow!("HTTP status {status} with an invalid location: {error}"))? {
                 Some(target) if origins.contains(&target.origin()) => url = target,
@@ -137,7 +137,7 @@ impl HttpCheck {
             result = exchange => result?,
             never = drive => never,
         };
-        let connection = is_open.then(|| Connection { _sender: sender, driver });
+        let connection = is_open.then(|| IdleConnection { _sender: sender, driver });
         Ok(Response {
             status: head.status,
             location: head.headers.get(header::LOCATION).cloned(),
@@ -157,7 +157,7 @@ impl HttpCheck {
     }
 }
 
-impl Connection {
+impl IdleConnection {
     /// Waits until the server has closed the connection. It is cancel safe.
     pub(super) async fn closed(&mut self) {
         if !self.driver.is_terminated() {

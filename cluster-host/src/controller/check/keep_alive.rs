@@ -9,7 +9,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, error::Elapsed, sleep, timeout};
 
-use super::http::{Connection, HttpCheck};
+use super::http::{HttpCheck, IdleConnection};
 
 /// Time that a check may take beyond twice its last duration, before the open connection is closed.
 const DELAY_MAX: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ const PAUSE_FACTOR: u32 = 4;
 pub(super) struct KeepAlive {
     http: HttpCheck,
     timeout: Duration,
-    connection: Option<Connection>,
+    connection: Option<IdleConnection>,
     state: State,
     /// Pause after the next failed trial.
     pause: Duration,
@@ -76,7 +76,8 @@ impl KeepAlive {
             }
             None => {}
         }
-        Ok(result?.map(|connection| self.connection = connection.filter(|_| is_harmless != Some(false))))
+        Ok(result?
+            .map(|connection| self.connection = if is_harmless == Some(false) { None } else { connection }))
     }
 
     /// Runs the trial immediately, if the last check has kept a connection for it. Its failure does not count.

@@ -17,8 +17,8 @@ const ADDRESSES_MAX: usize = 4;
 const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
-pub(super) struct Hosts {
-    nodes: BTreeMap<NodeName, Entry>,
+pub(super) struct ResolvedHosts {
+    nodes: BTreeMap<NodeName, ResolvedHost>,
     /// Members whose host names wait for a lookup.
     waiting: VecDeque<NodeName>,
     /// Lookups, with their host names and results.
@@ -33,7 +33,7 @@ pub(super) struct MemberStatus {
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct ResolvedHost {
     /// Host names and IP addresses, without ports.
     hosts: Vec<String>,
     location: Location,
@@ -44,7 +44,7 @@ struct Entry {
     is_waiting: bool,
 }
 
-impl Hosts {
+impl ResolvedHosts {
     pub(super) fn names(&self) -> impl Iterator<Item = &NodeName> {
         self.nodes.keys()
     }

@@ -28,7 +28,7 @@ pub(crate) use self::paths::test_paths;
 use self::{
     address_tests::AddressTests,
     guard::GuardRuntime,
-    hosts::Hosts,
+    hosts::ResolvedHosts,
     network::{BATCH_DATAGRAMS_MAX, Network},
     socket::Sockets,
     streams::test_port,
@@ -63,7 +63,7 @@ pub(crate) struct FailureDetector {
     detector: Option<Detector>,
     /// `None` without `disconnect_after`.
     guard: Option<GuardRuntime>,
-    hosts: Hosts,
+    hosts: ResolvedHosts,
     address_tests: AddressTests,
     /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
     restored: BTreeMap<NodeName, Option<u64>>,
@@ -113,7 +113,7 @@ impl FailureDetector {
             secrets: JoinSet::new(),
             detector: None,
             guard: config.disconnect_after.map(|after| GuardRuntime::new(after.get())),
-            hosts: Hosts::default(),
+            hosts: ResolvedHosts::default(),
             address_tests: AddressTests::default(),
             restored: BTreeMap::new(),
             port_tests: JoinSet::new(),
@@ -163,7 +163,9 @@ impl FailureDetector {
             local,
             clock::now().instant,
         ));
-        Vec::from_iter(self.hosts.names().cloned()).iter().for_each(|name| self.locate(name));
+        for name in &Vec::from_iter(self.hosts.names().cloned()) {
+            self.locate(name);
+        }
     }
 
     /// Follows the events of the membership.
@@ -238,7 +240,7 @@ impl FailureDetector {
 
     /// Returns the guard, if it can decide about attempts to connect. That needs the description of the local node.
     pub(super) fn guard(&mut self) -> Option<&mut GuardRuntime> {
-        self.guard.as_mut().filter(|_| self.detector.is_some())
+        if self.detector.is_some() { self.guard.as_mut() } else { None }
     }
 
     /// Ends the wait of `disconnect_after` for a node that needs no attempt to connect any more.
@@ -320,7 +322,10 @@ impl FailureDetector {
             }
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
                 let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
-                of_guard.into_iter().fold(detector.poll_timeout(), Instant::min)
+                match of_guard {
+                    Some(due) => due.min(detector.poll_timeout()),
+                    None => detector.poll_timeout(),
+                }
             });
             let mut test = None;
             tokio::select! {
@@ -339,9 +344,9 @@ impl FailureDetector {
             let is_flooded = self.network.receive(|from, message| {
                 if let Some(detector) = &mut self.detector {
                     let now = clock::now().instant;
-                    self.guard
-                        .iter_mut()
-                        .for_each(|it| it.guard.handle_message(detector, from, &message, now));
+                    if let Some(runtime) = &mut self.guard {
+                        runtime.guard.handle_message(detector, from, &message, now);
+                    }
                     detector.handle_message(from, message, now);
                 }
             });
@@ -452,7 +457,9 @@ impl FailureDetector {
             runtime.log_obstacles(detector, now);
         }
         let silent: Vec<_> = self.hosts.names().filter(|name| !detector.is_alive(name)).cloned().collect();
-        silent.iter().for_each(|name| self.hosts.resolve(name));
+        for name in &silent {
+            self.hosts.resolve(name);
+        }
         let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
         for node in without_udp.difference(&self.without_udp) {
             warn!(%node, help = ONLY_TCP_HELP, "node answers only by TCP");

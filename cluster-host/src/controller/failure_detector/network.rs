@@ -91,7 +91,9 @@ impl Network {
             Err(Rejection::Duplicate) => DatagramResult::Duplicate,
             Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
         };
-        self.counters.iter().for_each(|counters| counters.datagram(result));
+        if let Some(counters) = &self.counters {
+            counters.datagram(result);
+        }
     }
 
     /// Prepares a message for [`Network::flush`].
@@ -110,7 +112,9 @@ impl Network {
                 Transport::Tcp => self.streams.send(datagram, to.address),
             };
             let result = if is_sent { DatagramResult::Sent } else { DatagramResult::Unsent };
-            self.counters.iter().for_each(|counters| counters.datagram(result));
+            if let Some(counters) = &self.counters {
+                counters.datagram(result);
+            }
         }
     }
 

@@ -45,7 +45,7 @@ async fn exchange(network: &mut Network, test: &mut PathTest) {
                 if messages.is_empty() {
                     return;
                 }
-                messages.iter().for_each(|(to, message)| network.send(&[*to], message));
+                for (to, message) in &messages { network.send(&[*to], message); }
             }
         }
         network.receive(|from, message| test.handle_message(from, &message));

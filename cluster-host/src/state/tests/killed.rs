@@ -58,7 +58,9 @@ fn write(directory: &Path, cursor: Option<Cursor>, events_max: u64, seed: u64) {
     let last = now.revision + events_max;
     while now.revision < last {
         let events: Vec<_> = (now.revision + 1..=now.revision + random.u64(1..6)).map(event).collect();
-        events.iter().for_each(|event| now.apply(event));
+        for event in events.iter() {
+            now.apply(event);
+        }
         writer.publish(events, now.clone());
         let is_behind = || hook.lag(&log, |hook| hook.saved_cursor.unwrap()).is_none_or(|lag| lag > LAG_MAX);
         while received.load(Ordering::Relaxed) + AHEAD_MAX < now.revision || is_behind() {

@@ -20,12 +20,12 @@ fn unreported(name: &str) -> Topology {
 
 /// Checks the readiness with members that are up (`a`), up with an unknown connection (`a?`), or down (`a-`).
 /// The local node is `a@h`.
-fn check(readiness: &Readiness, members: &str, topologies: &[Topology]) -> Result<String, String> {
+fn check(readiness: &ReadinessCheck, members: &str, topologies: &[Topology]) -> Result<String, String> {
     check_at(readiness, members, topologies, true)
 }
 
 fn check_at(
-    readiness: &Readiness,
+    readiness: &ReadinessCheck,
     members: &str,
     topologies: &[Topology],
     is_starting: bool,
@@ -60,24 +60,24 @@ fn refused(reason: &str) -> Result<String, String> {
 
 #[test]
 fn by_default_each_topology_must_answer_at_the_start() {
-    let readiness = Readiness::default();
+    let readiness = ReadinessCheck::default();
     let waits = refused("topology office has not answered yet (denied)");
     let topologies = [topology(), unreported("office")];
     assert_eq!(check(&readiness, "a", &topologies), waits);
     assert_eq!(
-        check_at(&Readiness::default(), "a", &topologies, false),
+        check_at(&ReadinessCheck::default(), "a", &topologies, false),
         Ok("ready: 1 member is up".to_owned())
     );
     assert_eq!(check(&readiness, "", &[topology()]), Ok("ready: 0 members are up".to_owned()));
     assert_eq!(check(&readiness, "a-", &[unreported("office")]), Ok("ready: 0 members are up".to_owned()));
     let many: Vec<_> = (0..NAMED_MAX + 2).map(|number| unreported(&format!("t{number}"))).collect();
-    let message = check(&Readiness::default(), "a", &many).unwrap_err();
+    let message = check(&ReadinessCheck::default(), "a", &many).unwrap_err();
     assert!(message.ends_with("topology t4 has not answered yet (denied); 2 more topologies"), "{message}");
 }
 
 #[test]
 fn waits_only_for_the_configured_topologies() {
-    let readiness = Readiness::default();
+    let readiness = ReadinessCheck::default();
     let named = |names: &[&str]| {
         let topologies = names.iter().map(|name| name.parse().unwrap()).collect();
         config(ReadyConfig { topologies: Some(topologies), ..ReadyConfig::default() })
@@ -94,7 +94,7 @@ fn waits_only_for_the_configured_topologies() {
 
 #[test]
 fn local_node_must_be_up() {
-    let readiness = Readiness::default();
+    let readiness = ReadinessCheck::default();
     readiness.configure(&Config::default(), true);
     let waits = refused("the local node is not up yet");
     assert_eq!(check(&readiness, "", &[]), waits);
@@ -104,7 +104,7 @@ fn local_node_must_be_up() {
 
 #[test]
 fn loss_of_members_matters_only_without_once() {
-    let readiness = Readiness::default();
+    let readiness = ReadinessCheck::default();
     let waits = refused("1 of at least 2 members are up");
     readiness.configure(&config(ready(2, true)), false);
     assert_eq!(check(&readiness, "a b-", &[]), waits);
@@ -121,7 +121,7 @@ fn loss_of_members_matters_only_without_once() {
 /// After a restart of its connector, the state of a connection is unknown.
 #[test]
 fn unknown_connections_keep_the_host_ready_but_do_not_make_it_ready() {
-    let readiness = Readiness::default();
+    let readiness = ReadinessCheck::default();
     readiness.configure(&config(ready(2, false)), false);
     assert_eq!(check(&readiness, "a b?", &[]), refused("1 of at least 2 members are up"));
     assert!(check(&readiness, "a b", &[]).is_ok());

@@ -110,7 +110,7 @@ proptest! {
     fn reads_messages_that_arrive_in_pieces(indices in prop::collection::vec(0_usize..15, 1..20), piece_bytes in 1_usize..64) {
         let messages: Vec<_> = indices.into_iter().map(|index| to_host()[index]).collect();
         let mut bytes = Vec::new();
-        messages.iter().for_each(|message| write_frame(message, &mut bytes));
+        for message in &messages { write_frame(message, &mut bytes); }
         let mut reader = FrameReader::new(TO_HOST_BYTES_MAX);
         let mut received = 0;
         for piece in bytes.chunks(piece_bytes) {

@@ -94,8 +94,8 @@ impl World {
     /// Stops a node, with or without a last operation.
     fn stop(&mut self, index: usize, leaves: bool) {
         self.peers[index].is_running = false;
-        if let Some(StoreOperation::Withdraw(node, ttl)) =
-            self.peers[index].protocol.leave().filter(|_| leaves)
+        if let Some(StoreOperation::Withdraw(node, ttl)) = self.peers[index].protocol.leave()
+            && leaves
         {
             let entry = (node.clone().with_left(), self.now.instant + ttl);
             self.store.insert(node.name().clone(), entry);
@@ -254,7 +254,7 @@ fn a_node_that_is_killed_in_an_outage_is_down_afterwards() {
 
 /// The store of this test keeps the last entry, as any store does after it has lost the entries.
 #[test]
-fn an_earlier_start_is_the_member_only_after_the_later_one_has_ended() {
+fn an_earlier_incarnation_is_the_member_only_after_the_later_one_has_ended() {
     let mut world = World::new(2);
     world.until(World::all_up);
     world.run(Duration::from_secs(1));

@@ -13,7 +13,7 @@ use tokio::{sync::mpsc, task::spawn_local, time::timeout};
 use super::{
     node_settings::NodeSettings,
     node_watcher::{self, NodeEvent},
-    session::{Session, SessionEvent, SessionInfo},
+    session::{BeamSession, SessionEvent, SessionInfo},
 };
 use crate::{
     connector::{
@@ -44,7 +44,7 @@ const EVENTS_MAX: usize = 4_096;
 
 /// Established session with its events.
 pub(super) struct Attached {
-    pub(super) session: Session,
+    pub(super) session: BeamSession,
     pub(super) events: mpsc::Receiver<SessionEvent>,
 }
 
@@ -203,7 +203,7 @@ pub(super) async fn attach(
     let Ok(Some(SessionEvent::Node(NodeEvent::Nodes { watcher, visible, hidden }))) = first else {
         return Err(RpcError::Timeout(RESPONSE_TIMEOUT).into());
     };
-    let session = Session::new(info, rpc, watcher);
+    let session = BeamSession::new(info, rpc, watcher);
     session.set_nodes(&visible, &hidden);
     Ok(Attached { session, events })
 }

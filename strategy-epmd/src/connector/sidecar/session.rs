@@ -76,7 +76,7 @@ pub(super) struct SessionInfo {
 }
 
 /// Session with the local BEAM node.
-pub(super) struct Session {
+pub(super) struct BeamSession {
     info: SessionInfo,
     rpc: Rc<Rpc>,
     watcher: Pid,
@@ -90,7 +90,7 @@ pub(super) struct Session {
     requested_at: Cell<Option<Instant>>,
 }
 
-impl Session {
+impl BeamSession {
     pub(super) fn new(info: SessionInfo, rpc: Rc<Rpc>, watcher: Pid) -> Self {
         Self {
             info,
@@ -220,11 +220,19 @@ impl Session {
     }
 
     fn report(&self, change: &ConnectionChanges, reason: &str) {
-        change.down.iter().for_each(|node| self.pauses.borrow_mut().set_suspect(node, true));
-        change.up.iter().for_each(|node| self.pauses.borrow_mut().set_suspect(node, false));
+        for node in &change.down {
+            self.pauses.borrow_mut().set_suspect(node, true);
+        }
+        for node in &change.up {
+            self.pauses.borrow_mut().set_suspect(node, false);
+        }
         if let Some(ctx) = &*self.ctx.borrow() {
-            change.down.iter().for_each(|node| ctx.connection_down(node, reason));
-            change.up.iter().for_each(|node| ctx.connection_up(node));
+            for node in &change.down {
+                ctx.connection_down(node, reason);
+            }
+            for node in &change.up {
+                ctx.connection_up(node);
+            }
         }
     }
 
@@ -385,7 +393,7 @@ impl Session {
     }
 }
 
-impl fmt::Debug for Session {
+impl fmt::Debug for BeamSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session").field("name", self.name()).finish_non_exhaustive()
     }

@@ -19,7 +19,9 @@ impl Term {
                     Ok(arity) => buffer.extend_from_slice(&[tag::SMALL_TUPLE, arity]),
                     Err(_) => head(buffer, tag::LARGE_TUPLE, elements.len()),
                 }
-                elements.iter().for_each(|element| element.encode(buffer));
+                for element in elements {
+                    element.encode(buffer);
+                }
             }
             Self::List(elements) => list(buffer, elements, None),
             Self::Improper(elements, tail) => list(buffer, elements, Some(tail)),
@@ -32,7 +34,9 @@ impl Term {
                 }
                 Err(_) => {
                     head(buffer, tag::LIST, bytes.len());
-                    bytes.iter().for_each(|byte| buffer.extend_from_slice(&[tag::SMALL_INTEGER, *byte]));
+                    for byte in bytes {
+                        buffer.extend_from_slice(&[tag::SMALL_INTEGER, *byte]);
+                    }
                     buffer.push(tag::NIL);
                 }
             },
@@ -64,7 +68,9 @@ impl Reference {
         buffer.extend_from_slice(&words.to_be_bytes());
         atom(buffer, &self.node);
         buffer.extend_from_slice(&self.creation.to_be_bytes());
-        self.words.iter().for_each(|word| buffer.extend_from_slice(&word.to_be_bytes()));
+        for word in &self.words {
+            buffer.extend_from_slice(&word.to_be_bytes());
+        }
     }
 }
 
@@ -95,7 +101,9 @@ fn integer(buffer: &mut Vec<u8>, value: i64) {
 fn list(buffer: &mut Vec<u8>, elements: &[Term], tail: Option<&Term>) {
     if !elements.is_empty() {
         head(buffer, tag::LIST, elements.len());
-        elements.iter().for_each(|element| element.encode(buffer));
+        for element in elements {
+            element.encode(buffer);
+        }
     }
     match tail {
         Some(tail) => tail.encode(buffer),

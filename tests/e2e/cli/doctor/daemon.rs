@@ -21,7 +21,9 @@ fn reports_that_the_daemon_does_not_run() {
     let lan = Lan::new();
     let config = lan.config(A, FAST);
     let hosts = [lan.start_with(config.clone()), lan.start(B, FAST)];
-    hosts.iter().for_each(|host| host.wait_up(&[A, B]));
+    for host in &hosts {
+        host.wait_up(&[A, B]);
+    }
     let setup = Setup::new(&config, lan.plugins.path());
     setup.diagnose_with(&["--api", &hosts[0].api()]).check_passed();
     hosts[0].terminate();
@@ -38,7 +40,9 @@ fn reports_that_the_configuration_was_not_reloaded() {
     let lan = Lan::new();
     let config = format!("{}[reload]\nwatch = false\n", lan.config(A, FAST));
     let hosts = [lan.start_with(config.clone()), lan.start(B, FAST)];
-    hosts.iter().for_each(|host| host.wait_up(&[A, B]));
+    for host in &hosts {
+        host.wait_up(&[A, B]);
+    }
     let newer = config.replace("500ms", "400ms");
     fs::write(hosts[0].config_file(), &newer).unwrap();
     let setup = Setup::new(&newer, lan.plugins.path());
@@ -60,7 +64,9 @@ fn reports_a_daemon_of_another_node() {
     // Start the second daemon later. In the same millisecond, both nodes would have the same incarnation.
     own.wait_up(&[A]);
     let other = lan.start(B, FAST);
-    [&own, &other].iter().for_each(|host| host.wait_up(&[A, B]));
+    for host in &[&own, &other] {
+        host.wait_up(&[A, B]);
+    }
     let setup = Setup::new(&lan.config(A, FAST), lan.plugins.path());
     let report = setup.diagnose_with(&["--api", &other.api()]);
     report.hide(&other.socket().display(), "SOCKET").check(&expect![[r#"

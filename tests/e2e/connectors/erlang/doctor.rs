@@ -46,7 +46,9 @@ fn reports_another_cookie() {
     let site = Site::new();
     let a = site.beam(A, &[]);
     let b = Beam::start(&["-name", B, "-setcookie", "vanilla"], site.epmd.port());
-    [&a, &b].iter().for_each(|beam| beam.await_ready());
+    for beam in &[&a, &b] {
+        beam.await_ready();
+    }
     let file = site.secrets.path().display().to_string();
     setup(&site, &site.cookie_option()).diagnose().hide(&file, "SECRETS").check(&expect![[r#"
         fail same cookie [t, b@127.0.0.1] b@127.0.0.1 has another cookie than the one in SECRETS/cookie

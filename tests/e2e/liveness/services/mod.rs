@@ -130,9 +130,13 @@ fn check_states_of_services(plugin: &str, topology: &str) {
     }
     assert_eq!(losses(&hosts[3]), before, "{}", hosts[3].view());
 
-    servers.iter().for_each(|server| server.signal(Signal::STOP));
+    for server in &servers {
+        server.signal(Signal::STOP);
+    }
     wait_services(&hosts, Some("no answer within 3s"));
-    servers.iter().for_each(|server| server.signal(Signal::CONT));
+    for server in &servers {
+        server.signal(Signal::CONT);
+    }
     wait_services(&hosts, None);
     drop(servers);
     wait_services(&hosts, Some("its check fails"));
@@ -181,15 +185,17 @@ fn the_example_programs_follow_the_endpoints_through_idle_times_and_restarts() {
     });
     let wait_last = |addresses: &str| {
         let expected = format!("endpoints: {addresses}\n");
-        followers
-            .iter()
-            .for_each(|it| it.wait_for(&expected, || it.log().ends_with(&expected).then_some(())));
+        for it in &followers {
+            it.wait_for(&expected, || it.log().ends_with(&expected).then_some(()));
+        }
     };
     wait_last("127.0.0.4");
     // Three comments of the daemon take longer than the time-out of httpx, 5 s.
     let lines = std::io::BufRead::lines(observer.client().stream("/v1/events").unwrap());
     assert_eq!(lines.map(Result::unwrap).filter(|line| line.starts_with(':')).take(3).count(), 3);
-    followers.iter().for_each(|it| assert!(!it.log().contains("reconnecting"), "{}", it.log()));
+    for it in &followers {
+        assert!(!it.log().contains("reconnecting"), "{}", it.log());
+    }
     observer.kill();
     observer.restart_with_state();
     let _server = Server::start(1, port);

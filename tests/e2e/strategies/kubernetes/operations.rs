@@ -19,7 +19,9 @@ fn pods_that_terminated_are_removed() {
         let host = site.launch(by_name, &[]);
         host.wait("ten pods and the local node", |view| view.up().len() == 11);
         site.await_watch();
-        scenario.steps().iter().for_each(|step| step.happen(&site.api));
+        for step in scenario.steps() {
+            step.happen(&site.api);
+        }
         let last = scenario.steps().last().unwrap().addresses(|_| true);
         let expected: BTreeSet<_> =
             last.iter().map(|address| format!("app@{address}")).chain([A.to_owned()]).collect();

@@ -18,7 +18,9 @@ fn all_output(host: &Host) -> String {
     {
         all += host.client().get(path).unwrap().body();
     }
-    host.view().events.iter().for_each(|event| all += &event.to_string());
+    for event in &host.view().events {
+        all += &event.to_string();
+    }
     for command in ["topologies", "members", "events --since 0", &format!("explain {B}")] {
         all += &run(host, command);
         all += &run(host, &format!("{command} --json"));

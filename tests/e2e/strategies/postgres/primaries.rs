@@ -68,10 +68,9 @@ fn all_nodes_use_the_later_timeline_and_report_the_former_primary() {
     let both =
         format!("uses 127.0.0.1:{} (timeline 2), and not 127.0.0.1:{} (timeline 1)", new.port, old.port);
     let wait_for_new = || {
-        cluster
-            .hosts
-            .iter()
-            .for_each(|host| host.wait_health("t", "degraded", &[&both, "make it a standby"]));
+        for host in &cluster.hosts {
+            host.wait_health("t", "degraded", &[&both, "make it a standby"]);
+        }
         cluster.hosts[0]
             .wait_for("the entries", || (living(&old) == "0" && living(&new) == "3").then_some(()));
     };
@@ -87,7 +86,9 @@ fn all_nodes_use_the_later_timeline_and_report_the_former_primary() {
     assert_eq!(renewed(), before, "a node has written to the former primary");
 
     old.stop();
-    cluster.hosts.iter().for_each(|host| host.wait_health("t", "running", &[]));
+    for host in &cluster.hosts {
+        host.wait_health("t", "running", &[]);
+    }
     cluster.assert_no_loss();
 }
 
@@ -98,7 +99,9 @@ fn an_older_timeline_is_used_after_a_minute_and_until_the_later_one_returns() {
     new.run("SELECT pg_promote()");
     let cluster = Cluster::start(&plugins, &config, 2);
     let wait_for_new = || {
-        cluster.hosts.iter().for_each(|host| host.wait_health("t", "degraded", &["(timeline 2), and not"]));
+        for host in &cluster.hosts {
+            host.wait_health("t", "degraded", &["(timeline 2), and not"]);
+        }
     };
     wait_for_new();
     let begin = now();

@@ -16,7 +16,7 @@ fn the_later_of_two_processes_with_one_name_is_the_member() {
 /// A clock that was set back makes the incarnation of the next start smaller.
 #[test]
 #[ignore = "make test-long"]
-fn a_node_returns_when_the_entry_of_a_later_start_ends() {
+fn a_node_returns_when_the_entry_of_a_later_incarnation_ends() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &server.config(), 1);
     cluster.wait_for_counter("heartbeats", 1);
@@ -50,16 +50,22 @@ fn settings_of_the_server_and_of_roles_change_nothing() {
     server.run("SELECT pg_reload_conf()");
     let start_role = |(number, settings): (usize, &&[&str])| {
         server.run(&format!("CREATE ROLE r{number} LOGIN SUPERUSER"));
-        settings.iter().for_each(|setting| drop(server.run(&format!("ALTER ROLE r{number} SET {setting}"))));
+        for setting in *settings {
+            drop(server.run(&format!("ALTER ROLE r{number} SET {setting}")));
+        }
         let url = server.url().replace("postgres@", &format!("r{number}@"));
         start(&plugins, &config(&url, "500ms"), &format!("r{number}@h"))
     };
     let hosts: Vec<_> = roles.iter().enumerate().map(start_role).collect();
     let mut names = vec!["r0@h", "r1@h", "r2@h", "r3@h", "r4@h"];
-    hosts.iter().for_each(|host| host.wait_up(&names));
+    for host in &hosts {
+        host.wait_up(&names);
+    }
     let late = start(&plugins, &server.config(), "late@h");
     names.push("late@h");
-    hosts.iter().for_each(|host| host.wait_up(&names));
+    for host in &hosts {
+        host.wait_up(&names);
+    }
     late.kill();
     for host in &hosts {
         host.wait("the crash", |view| view.state("late@h") == Some("down"));

@@ -29,7 +29,7 @@ const NODES_MAX: usize = 100_000;
 /// A strategy or connector to run alone.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Probe {
+pub struct DryRun {
     kind: ExportKind,
     name: String,
     config: Value,
@@ -40,7 +40,7 @@ pub struct Probe {
 /// Result of a strategy that ran alone.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct ProbeResult {
+pub struct DryRunResult {
     /// The discovered nodes, if the strategy reported any.
     pub discovered: Option<Discovered>,
     /// Last status that the strategy reported.
@@ -60,7 +60,7 @@ pub struct Discovered {
     pub nodes: BTreeMap<NodeName, Node>,
 }
 
-impl Probe {
+impl DryRun {
     /// Describes a strategy or connector to run. Strategies that listen to other nodes only see those with
     /// the cluster name in `local`. `label` is the name of the instance in the log.
     #[must_use]
@@ -73,12 +73,12 @@ impl Probe {
     ///
     /// # Errors
     /// [`PluginError`] if the strategy cannot be started.
-    pub async fn run(self, plugin: &dyn Plugin, within: Duration) -> Result<ProbeResult, PluginError> {
+    pub async fn run(self, plugin: &dyn Plugin, within: Duration) -> Result<DryRunResult, PluginError> {
         let (callbacks, mut events) = Callbacks::new(&self.label);
         let instance = plugin.start(&self.start_request(None), Arc::new(callbacks))?;
-        let mut result = ProbeResult::default();
+        let mut result = DryRunResult::default();
         let collecting = async {
-            result.collect(&mut events, within, ProbeResult::is_conclusive).await;
+            result.collect(&mut events, within, DryRunResult::is_conclusive).await;
             // A strategy that listens may call itself healthy before all nodes have answered.
             while result.discovered.as_ref().is_some_and(|it| it.completeness == Completeness::Partial) {
                 let before = result.node_count();
@@ -91,7 +91,7 @@ impl Probe {
         let _timed_out = timeout(within, collecting).await;
         instance.stop(StopReason::Restart, STOP_WITHIN);
         // A reason or more nodes can follow the first report.
-        result.collect(&mut events, STOP_WITHIN, ProbeResult::has_exited).await;
+        result.collect(&mut events, STOP_WITHIN, DryRunResult::has_exited).await;
         Ok(result)
     }
 
@@ -114,11 +114,11 @@ impl Probe {
         let (callbacks, mut events) = Callbacks::new(&self.label);
         let start = self.start_request(Some(DiagnosisContext::about(node)));
         let instance = plugin.start(&start, Arc::new(callbacks)).map_err(|error| error.to_string())?;
-        let mut result = ProbeResult::default();
-        result.collect(&mut events, within, ProbeResult::has_exited).await;
+        let mut result = DryRunResult::default();
+        result.collect(&mut events, within, DryRunResult::has_exited).await;
         let Some(exit) = result.exit.take() else {
             instance.stop(StopReason::Restart, STOP_WITHIN);
-            result.collect(&mut events, STOP_WITHIN, ProbeResult::has_exited).await;
+            result.collect(&mut events, STOP_WITHIN, DryRunResult::has_exited).await;
             return Err(format!("no result within {} s", within.as_secs()));
         };
         match (exit.kind, &exit.reason) {
@@ -140,7 +140,7 @@ impl Probe {
     }
 }
 
-impl ProbeResult {
+impl DryRunResult {
     /// Returns why there is no discovery result: the problem that the strategy reported, or how it ended.
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {
@@ -179,7 +179,7 @@ impl ProbeResult {
     /// Applies events until the result is as wanted, or until the time is over.
     async fn collect(
         &mut self,
-        events: &mut UnboundedReceiver<ProbeEvent>,
+        events: &mut UnboundedReceiver<DryRunEvent>,
         within: Duration,
         is_wanted: fn(&Self) -> bool,
     ) {
@@ -193,11 +193,13 @@ impl ProbeResult {
         let _timed_out = timeout(within, collecting).await;
     }
 
-    fn apply(&mut self, event: ProbeEvent) {
+    fn apply(&mut self, event: DryRunEvent) {
         match event {
-            ProbeEvent::Report(Report::Reset(view)) => {
-                let others = self.discovered.take().filter(|_| view.part.is_some());
-                let mut discovered = others.unwrap_or_else(|| Discovered {
+            DryRunEvent::Report(Report::Reset(view)) => {
+                if view.part.is_none() {
+                    self.discovered = None;
+                }
+                let mut discovered = self.discovered.take().unwrap_or_else(|| Discovered {
                     completeness: Completeness::Complete,
                     ttl: view.ttl,
                     nodes: BTreeMap::new(),
@@ -208,7 +210,7 @@ impl ProbeResult {
                 }
                 self.discovered = Some(discovered);
             }
-            ProbeEvent::Report(Report::Apply(changes)) => {
+            DryRunEvent::Report(Report::Apply(changes)) => {
                 if let Some(discovered) = &mut self.discovered {
                     discovered.ttl = changes.ttl.or(discovered.ttl);
                     discovered.nodes.extend(by_name(&changes.upserts));
@@ -218,8 +220,8 @@ impl ProbeResult {
                     });
                 }
             }
-            ProbeEvent::Status(status) => self.status = Some(status),
-            ProbeEvent::Exited(exit) => self.exit = Some(exit),
+            DryRunEvent::Status(status) => self.status = Some(status),
+            DryRunEvent::Exited(exit) => self.exit = Some(exit),
         }
     }
 }
@@ -228,29 +230,29 @@ fn by_name(nodes: &NodeList) -> impl Iterator<Item = (NodeName, Node)> {
     nodes.iter().filter_map(|record| record.to_node().ok()).map(|node| (node.name().clone(), node))
 }
 
-/// Sends the calls of the instance to the probe.
+/// Sends the calls of the instance to the dry run.
 #[derive(Debug)]
 struct Callbacks {
     label: String,
-    events: UnboundedSender<ProbeEvent>,
+    events: UnboundedSender<DryRunEvent>,
 }
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a probe has few events")]
-enum ProbeEvent {
+#[expect(clippy::large_enum_variant, reason = "a dry run has few events")]
+enum DryRunEvent {
     Report(Report),
     Status(InstanceStatus),
     Exited(Exit),
 }
 
 impl Callbacks {
-    fn new(label: &str) -> (Self, UnboundedReceiver<ProbeEvent>) {
+    fn new(label: &str) -> (Self, UnboundedReceiver<DryRunEvent>) {
         let (sender, receiver) = unbounded_channel();
         (Self { label: label.to_owned(), events: sender }, receiver)
     }
 
-    fn send(&self, event: ProbeEvent) {
-        // The probe has ended if there is no receiver.
+    fn send(&self, event: DryRunEvent) {
+        // The dry run has ended if there is no receiver.
         self.events.send(event).unwrap_or_default();
     }
 }
@@ -268,15 +270,15 @@ impl HostCallbacks for Callbacks {
         if nodes > NODES_MAX {
             return Err(ReportError::TooMany);
         }
-        self.send(ProbeEvent::Report(report));
+        self.send(DryRunEvent::Report(report));
         Ok(())
     }
 
     fn status(&self, status: InstanceStatus) {
-        self.send(ProbeEvent::Status(status));
+        self.send(DryRunEvent::Status(status));
     }
 
     fn exited(&self, exit: Exit) {
-        self.send(ProbeEvent::Exited(exit));
+        self.send(DryRunEvent::Exited(exit));
     }
 }
