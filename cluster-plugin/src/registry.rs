@@ -339,10 +339,11 @@ impl PluginRegistry {
         if let Some((other, _)) = exports.iter().find(|(export, _)| export.name == name) {
             reasons.push(format!("{name:?} is a {}", other.kind));
         }
-        if self.is_static && self.files().is_empty() {
-            reasons.push(RejectReason::StaticProgram.to_string());
-        } else {
+        let similar = cluster_sdk::config::nearest(name, names.iter().copied());
+        if !self.is_static || !self.files().is_empty() {
             reasons.extend(self.directory_error().map(ToString::to_string));
+        } else if similar.is_none() && reasons.is_empty() {
+            reasons.push(RejectReason::StaticProgram.to_string());
         }
         let rejected: Vec<_> = self.files().iter().filter_map(|file| file.result.as_ref().err()).collect();
         for RejectedPlugin { path, reason } in rejected.iter().take(REJECTED_SHOWN_MAX) {
@@ -355,7 +356,6 @@ impl PluginRegistry {
         if !reasons.is_empty() {
             message = format!("{message}: {}", reasons.join(", "));
         }
-        let similar = cluster_sdk::config::nearest(name, names.iter().copied());
         let rejected_help = rejected.iter().find_map(|rejected| rejected.help());
         let help = match rejected_help {
             Some(help) if similar.is_none() => help,

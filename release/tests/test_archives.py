@@ -37,7 +37,8 @@ SERVER_USER = {"user": 65534, "group": 65534, "cwd": "/"}
 class Archives(Lab):
     def test_packages_have_their_checksums_and_all_pages(self):
         listed = run("sha256sum", "--check", "SHA256SUMS", cwd=REPOSITORY / "dist")
-        self.assertEqual(listed.count(": OK"), 6, listed)
+        # Each architecture has an archive, a Debian package, a static program and a dynamic one.
+        self.assertEqual(listed.count(": OK"), 2 * 4, listed)
         for arch, debian in [("x86_64", "amd64"), ("aarch64", "arm64")]:
             archive = self.unpack(f"cluster-host-*-{arch}-unknown-linux-gnu")
             [package] = REPOSITORY.glob(f"dist/cluster-host_*-1_{debian}.deb")
