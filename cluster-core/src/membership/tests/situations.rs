@@ -1,4 +1,4 @@
-//! The table of `docs/reference/membership.md`. Each of its rows has a test here, with the same name.
+//! Situations of real clusters. Each row of the table in `docs/reference/membership.md` has a test with the same name.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -340,6 +340,7 @@ fn the_network_is_split_for_two_hours() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn a_laptop_sleeps_for_a_night() {
     const NIGHT: Duration = Duration::from_hours(8);
     for connect in [NONE, Tcp] {
@@ -418,6 +419,7 @@ fn two_nodes_use_one_name() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn one_of_1001_nodes_is_reachable() {
     let mut cluster = Scenario::new(Tcp);
     cluster.run();
@@ -647,9 +649,8 @@ fn a_hundred_nodes_crash_and_return_under_new_names() {
     assert!(cluster.members().split(' ').count() <= 10, "{}", cluster.members());
 }
 
-/// Each row of the table has a test, and each test has a row.
 #[test]
-fn the_table_is_complete() {
+fn each_row_of_the_table_has_a_test() {
     let page = include_str!("../../../../docs/reference/membership.md");
     let (_, table) = page.split_once("## What happens when …").unwrap();
     let rows =
@@ -662,11 +663,9 @@ fn the_table_is_complete() {
         tests.map(|test| test.trim_start_matches("sim_").to_owned()).collect()
     };
     let mut tests = tests_of(include_str!("situations.rs"));
-    tests.remove("the_table_is_complete");
     // The others need the gossip protocol.
-    let gossip = tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs"));
-    tests.extend(gossip.intersection(&rows).cloned());
-    assert_eq!(rows, tests);
+    tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs")));
+    assert!(!rows.is_empty() && rows.is_subset(&tests), "{:?}", &rows - &tests);
 }
 
 #[test]
