@@ -14,12 +14,12 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # The same sets as in .ci/run. They need the packages of Debian 12, root and namespaces.
+  # The sets of .ci/run, and those that it has no time for. They need the packages of Debian 12, root and namespaces.
   linux:
     strategy:
       fail-fast: false
       matrix:
-        set: [test, lint, semver, test-long, test-real, sim-small]
+        set: [test, lint, semver, test-long, test-real, sim-small, test-elixir, test-upgrade]
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90

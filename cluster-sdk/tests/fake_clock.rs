@@ -78,9 +78,14 @@ fn failed_lookups_are_repeated_with_growing_delays() {
     let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
     assert_eq!(status.reason, Some("not yet".into()));
     assert_eq!(host.elapsed(), LOOKUP_DURATION);
-    host.next_view().unwrap();
-    let took = host.elapsed();
-    assert!(took > Duration::from_secs(30) && took < HOUR, "{took:?}");
+    for failures in 1..=6_u32 {
+        let host = flaky(failures.into());
+        host.next_view().unwrap();
+        let waited = host.elapsed().saturating_sub((failures + 1) * LOOKUP_DURATION);
+        // The delays double from 500 ms. The jitter can halve each, and the timer rounds it up.
+        let sum = (2_u32.pow(failures) - 1) * Duration::from_millis(500);
+        assert!((sum / 2..=sum.mul_f64(1.01)).contains(&waited), "{waited:?} for {failures} failures");
+    }
 }
 
 /// Also, the method fails without a fake clock.

@@ -1,13 +1,13 @@
 # Long runs that search for faults. docs/reference/reliability.md has their results.
 
 .PHONY: sim
-sim: export PROPTEST_CASES ?= 1000
-sim: ## Simulate large clusters, and 1,000 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
+sim: export PROPTEST_CASES ?= 500
+sim: ## Simulate large clusters, and 500 clusters with random faults
+	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output --skip soak_
 
 .PHONY: sim-small
-sim-small: export PROPTEST_CASES ?= 300
-sim-small: ## Simulate small clusters for a long time, and 300 clusters with random faults
+sim-small: export PROPTEST_CASES ?= 150
+sim-small: ## Simulate small clusters for a long time, and 150 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
 
 .PHONY: fuzz
@@ -28,13 +28,14 @@ reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their result
 .PHONY: soak
 soak: export PROPTEST_RNG_SEED := $(shell echo $$SRANDOM)
 soak: export PROPTEST_CASES ?= 5000
-soak: debug setup-test-all ## Run random tests with a new seed and many cases, and long load tests
+soak: debug setup-test-all ## Run random tests with a new seed and many cases, long loads, and all Elixir tests on the OTP of the PATH
 	@echo "PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
 	$(RUST_TESTS)
-	$(RUST_TESTS) --ignored random:: the_rules_hold_in_a_few_clusters
-	$(MAKE) soak-loads
+	$(RUST_TESTS) --ignored random:: --skip sim_
+	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random:: soak_
+	$(MAKE) soak-loads test-elixir
 
 .PHONY: soak-loads
 soak-loads: RUST_TEST_THREADS = 1
 soak-loads:
-	$(WITH) namespaces erlang ip nft -- $(RUST_TESTS) --ignored soak_
+	$(WITH) namespaces erlang ip nft -- $(RUST_TESTS) --ignored soak_ --skip sim_

@@ -68,8 +68,9 @@ smoke-network: debug setup-tests
 smoke-elixir: debug setup-tests
 	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(SMOKE_ELIXIR)
 
+# `make test-real` has the other tests of the Elixir package.
 .PHONY: test-long
-test-long: MIX_TEST_OPTIONS = --include rebar3
+test-long: MIX_TEST_OPTIONS = --only rebar3
 test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks publishable test-as-root ec2 ## Run variations, long waits, and tests that need servers or a browser
 
 .PHONY: test-marked
@@ -149,6 +150,21 @@ test-elixir-real: debug setup-real
 test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+
+# Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
+UPGRADE_FROM ?= 826c378c98b43c51c778df7fea2351cde4a77a48
+UPGRADE := $(TARGET)/upgrade
+
+.PHONY: test-upgrade
+test-upgrade: debug setup-real ## Roll clusters from the last release to this code, and back. Needs micromamba. Options: UPGRADE_FROM, SETUPS
+	@git cat-file -e '$(UPGRADE_FROM)^{commit}' || { echo "error: UPGRADE_FROM=$(UPGRADE_FROM) is missing here; use a complete clone" >&2; exit 1; }
+	mkdir -p "$(UPGRADE)/source"
+	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
+	$(CARGO) build --locked --manifest-path "$(UPGRADE)/source/Cargo.toml" --target-dir "$(UPGRADE)/build" \
+	    --package cluster-host --package cluster-host-bundle
+	$(WITH) erlang elixir -- tests/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
+	$(WITH) erlang elixir -- tests/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
+	$(WITH) namespaces ip nft python3 erlang -- python3 -B tests/upgrade/roll.py "$(UPGRADE)" $(if $(SETUPS),--setups $(SETUPS))
 
 .PHONY: test-portable
 test-portable: ## Run the tests that need no Linux, such as on macOS

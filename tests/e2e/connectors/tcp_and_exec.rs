@@ -71,7 +71,7 @@ fn tcp_tries_again_until_the_node_responds() {
     let view = host.view();
     assert_eq!(view.events_of("connect_failed", APP).count(), 1, "the same reason causes one event: {view}");
     assert_eq!(view.state(APP), Some("discovered"));
-    let service = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let service = test_support::listen(port);
     let (_connection, _) = service.accept().unwrap();
     host.wait_up(&[APP, SELF]);
 }
@@ -187,7 +187,7 @@ opts = {{ retry = {{ first = "50ms", cap = "200ms" }} }}
     host.wait("the other node to leave", |view| view.events_of("node_left", "other@127.0.0.1").count() == 1);
     reported_by(APP, 1);
     host.wait("the node to wait for its connection", |view| view.state(APP) != Some("up"));
-    let service = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let service = test_support::listen(port);
     let (_connection, _) = service.accept().unwrap();
     host.wait_up(&[APP, SELF]);
     let view = host.view();

@@ -27,7 +27,7 @@ struct Pair {
 impl Pair {
     fn start(interval: &str) -> Self {
         let (lan, port) = (Lan::new(), free_port());
-        let application = Some(TcpListener::bind(("127.0.0.1", port)).unwrap());
+        let application = Some(test_support::listen(port));
         let check = format!(
             "[node.check]\ntcp = \"127.0.0.1:{port}\"\ninterval = \"{interval}\"\ntimeout = \"30s\"\n"
         );
@@ -114,7 +114,7 @@ fn draining_outlasts_a_crash_of_the_daemon_and_ends_with_a_new_start_of_the_appl
     // A stop hook can run after the end, and the next start can set attributes before it listens.
     pair.sidecar.cli("drain");
     pair.sidecar.cli("attributes role=new");
-    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.application = Some(test_support::listen(pair.port));
     pair.wait_member("up", &json!({ "role": "new" }));
 }
 
@@ -127,7 +127,7 @@ fn draining_ends_if_the_application_restarts_between_two_checks() {
     let application = pair.application.take().unwrap();
     application.incoming().take(2).for_each(drop);
     drop(application);
-    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.application = Some(test_support::listen(pair.port));
     pair.sidecar.cli("attributes role=new");
     pair.wait_member("up", &json!({ "role": "new" }));
 }
@@ -141,7 +141,7 @@ fn a_new_start_drains_although_no_check_has_found_it_yet() {
         let application = pair.application.take().unwrap();
         application.incoming().take(checks).for_each(drop);
         drop(application);
-        pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+        pair.application = Some(test_support::listen(pair.port));
     }
     pair.sidecar.cli("drain");
     drop(pair.application.as_ref().unwrap().accept());
@@ -158,7 +158,7 @@ fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
     pair.application = None;
     pair.wait_member("down", &json!({ "role": "old" }));
     pair.sidecar.kill();
-    pair.application = Some(TcpListener::bind(("127.0.0.1", pair.port)).unwrap());
+    pair.application = Some(test_support::listen(pair.port));
     pair.sidecar.restart_with_state();
     pair.wait_member("up", &json!({}));
 }

@@ -1,6 +1,6 @@
 //! The check, draining and the attributes of the local node, and filters for members.
 
-use std::{fs, net::TcpListener};
+use std::fs;
 
 use serde_json::{Value, json};
 use test_support::{free_port, http::Request};
@@ -52,7 +52,7 @@ fn a_node_is_up_only_while_its_check_passes() {
         hosts[1].wait_topology("t", "an answer", |topology| topology["answered"] == true);
         wait("discovered");
         assert_eq!(hosts[0].view().events_of("node_up", B).count(), 0);
-        let service = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        let service = test_support::listen(port);
         fs::write(&file, "").unwrap();
         wait("up");
         drop(service);

@@ -1,6 +1,5 @@
 //! Clusters that change: tiers, rolling restarts, new attributes, and a second fault of the same node. The limits are
 //! those of `docs/operations/failure-detector.md`.
-#![cfg(test)]
 
 use std::time::Duration;
 
@@ -55,7 +54,8 @@ fn expect_report(
 }
 
 #[test]
-fn each_daemon_that_lists_a_node_reports_its_changes_in_the_times_of_equal_lists() {
+#[ignore = "make sim-small"]
+fn sim_each_daemon_that_lists_a_node_reports_its_changes_in_the_times_of_equal_lists() {
     check_changes(1, 3);
 }
 
@@ -190,7 +190,8 @@ fn seeded() -> Options {
 }
 
 #[test]
-fn a_flapping_member_that_dies_during_its_delay_is_never_up() {
+#[ignore = "make sim-small"]
+fn sim_a_flapping_member_that_dies_during_its_delay_is_never_up() {
     for (lifetime, is_up) in [(ms(9_400), false), (ms(12_000), true)] {
         let mut cluster = Cluster::new(1, 4, listed());
         cluster.source = Source::Fixed;

@@ -1,5 +1,4 @@
 //! The failure detector under single faults. The limits are those of `docs/operations/failure-detector.md`.
-#![cfg(test)]
 
 use std::time::Duration;
 
@@ -55,7 +54,8 @@ fn each_node_sends_four_datagrams_per_second_at_rest() {
 }
 
 #[test]
-fn loss_of_30_percent_causes_no_false_positive() {
+#[ignore = "make sim-small"]
+fn sim_loss_of_30_percent_causes_no_false_positive() {
     for mut cluster in clusters(&[2, 3, 10]) {
         cluster.loss = 0.3;
         cluster.run_for(ms(300_000));
@@ -149,7 +149,8 @@ fn a_last_survivor_reports_all_others() {
 }
 
 #[test]
-fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
+#[ignore = "make sim-small"]
+fn sim_a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
     for mut cluster in clusters(&[30]) {
         cluster.cut_off(0..15);
         let is_split = |cluster: &Detectors| {
@@ -166,7 +167,8 @@ fn a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
 
 /// With a hundredth of a core, a daemon sends about 500 datagrams per second. A burst may delay its answers by 1 s.
 #[test]
-fn the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
+#[ignore = "make sim-small"]
+fn sim_the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
     for seed in 0..3 {
         let mut cluster = Detectors::new(seed, 100);
         (10..100).for_each(|node| cluster.set(node, Machine::Off));
@@ -232,7 +234,8 @@ fn a_daemon_that_restarts_without_udp_waits_for_the_witnesses_of_a_broken_link()
 }
 
 #[test]
-fn a_lost_alert_and_a_lost_description_are_repaired() {
+#[ignore = "make sim-small"]
+fn sim_a_lost_alert_and_a_lost_description_are_repaired() {
     for seed in SEEDS {
         let mut cluster = Detectors::new(seed, 50);
         let deafen =
@@ -271,7 +274,8 @@ fn sim_several_lost_alerts_are_repaired_in_a_time_that_does_not_grow_with_the_cl
 }
 
 #[test]
-fn an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
+#[ignore = "make sim-small"]
+fn sim_an_answer_that_a_paused_witness_passes_on_does_not_revive_a_dead_node() {
     // The broken link needs witnesses. With some phases, the pause begins while an answer is on its way to node 2.
     for (seed, phase) in (0..20).flat_map(|seed| (0..40).map(move |step| (seed, ms(20 * step)))) {
         let mut cluster = Detectors::new(seed, 4);
@@ -322,7 +326,8 @@ fn a_frozen_node_that_has_answered_again_has_a_new_grace_period() {
 
 /// The alerts of the other side arrive just after the end of the partition.
 #[test]
-fn a_short_partition_of_a_slow_network_causes_no_false_positive_within_a_side() {
+#[ignore = "make sim-small"]
+fn sim_a_short_partition_of_a_slow_network_causes_no_false_positive_within_a_side() {
     for mut cluster in (0..60).map(|seed| Detectors::new(seed, 12)) {
         cluster.delay = (ms(100), ms(200));
         cluster.run_for(ms(2_000));
@@ -352,7 +357,8 @@ fn each_node_notices_the_death_of_its_members_if_the_lists_differ() {
 }
 
 #[test]
-fn round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few_trips() {
+#[ignore = "make sim-small"]
+fn sim_round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few_trips() {
     for mut cluster in clusters(&[2, 10]) {
         (cluster.delay, cluster.loss) = ((ms(90), ms(20)), 0.1);
         cluster.run_for(ms(120_000));
@@ -366,7 +372,8 @@ fn round_trips_of_200_ms_cause_no_false_positive_and_delay_a_report_by_a_few_tri
 }
 
 #[test]
-fn a_node_that_only_sends_is_reported_and_stays_dead() {
+#[ignore = "make sim-small"]
+fn sim_a_node_that_only_sends_is_reported_and_stays_dead() {
     for (seed, size) in SEEDS.flat_map(|seed| [2, 3, 5, 10].map(|size| (seed, size))) {
         let mut cluster = Detectors::new(seed, size);
         cluster.blocked.extend((1..size).map(|other| (other, 0)));
@@ -400,7 +407,8 @@ fn a_node_that_never_answered_is_dead_only_if_it_answered_a_witness() {
 }
 
 #[test]
-fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_witness() {
+#[ignore = "make sim-small"]
+fn sim_a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_witness() {
     for mut cluster in clusters(&[3, 5, 40]) {
         cluster.blocked.extend((0..40).map(|node| (node, 1)));
         cluster.set(1, Machine::Killed);
@@ -416,7 +424,8 @@ fn a_daemon_that_missed_the_first_answer_and_the_alert_learns_of_a_death_from_a_
 }
 
 #[test]
-fn the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_that_answered_only_others() {
+#[ignore = "make sim-small"]
+fn sim_the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_that_answered_only_others() {
     for mut cluster in clusters(&[3, 5, 40]) {
         for incarnation in [1, 2] {
             cluster.start_as(0, incarnation);
@@ -436,7 +445,8 @@ fn the_death_of_an_earlier_incarnation_does_not_hide_that_of_an_incarnation_that
 }
 
 #[test]
-fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
+#[ignore = "make sim-small"]
+fn sim_nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
     type IsBlocked = fn(usize, usize) -> bool;
     let faults: [IsBlocked; 4] =
         [|_, _| true, |from, to| from == 0 || to == 0, |from, _| from == 0, |_, to| to == 0];
@@ -467,7 +477,8 @@ fn nodes_without_udp_stay_alive_are_shown_and_notice_a_death() {
 }
 
 #[test]
-fn pauses_of_three_seconds_at_30_percent_loss_cause_no_false_positive() {
+#[ignore = "make sim-small"]
+fn sim_pauses_of_three_seconds_at_30_percent_loss_cause_no_false_positive() {
     let mut cluster = Detectors::new(1, 10);
     cluster.loss = 0.3;
     for node in (0..10).cycle().take(200) {
@@ -550,11 +561,21 @@ fn sim_large_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reporte
     println!("500 of 1,000 nodes die: the last report follows the first after {last:?}");
 }
 
-/// Prints the figures of `docs/operations/failure-detector.md`. 5,000 nodes need 8 GiB of memory.
 #[test]
 #[ignore = "make sim"]
-fn sim_large_time_and_traffic_do_not_grow_with_thousands_of_nodes() {
-    for size in [100_u32, 1_000, 5_000] {
+fn sim_large_time_and_traffic_do_not_grow_with_a_thousand_nodes() {
+    check_time_and_traffic(&[100, 1_000]);
+}
+
+/// This test needs 8 GiB of memory.
+#[test]
+#[ignore = "make soak"]
+fn sim_large_soak_time_and_traffic_do_not_grow_with_five_thousand_nodes() {
+    check_time_and_traffic(&[5_000]);
+}
+
+fn check_time_and_traffic(sizes: &[u32]) {
+    for &size in sizes {
         let mut cluster = Detectors::new(1, size as usize);
         let per_node = |cluster: &mut Detectors| std::mem::take(&mut cluster.sent) as f64 / f64::from(size);
         cluster.delay = (ms(1), ms(4));

@@ -1,7 +1,5 @@
 //! The gossip protocol in a cluster of many nodes. `docs/reference/membership.md` lists some of these tests.
 
-#![expect(clippy::unwrap_used, reason = "test helpers, which the setting for tests does not reach")]
-
 use std::{net::Ipv4Addr, time::Duration};
 
 use cluster_core::{EventKind, MemberState};
@@ -29,7 +27,8 @@ fn nodes_that_start_together_agree_within_a_second() {
 }
 
 #[test]
-fn a_cluster_replaces_its_secret_by_two_reloads() {
+#[ignore = "make sim-small"]
+fn sim_a_cluster_replaces_its_secret_by_two_reloads() {
     replace_secret(5);
 }
 
@@ -205,7 +204,8 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 }
 
 #[test]
-fn a_dead_machine_is_never_up_at_a_node_that_joins_later() {
+#[ignore = "make sim-small"]
+fn sim_a_dead_machine_is_never_up_at_a_node_that_joins_later() {
     let plain = Options { detects: true, ..Options::default() };
     for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(true)]
     {
@@ -222,7 +222,8 @@ fn a_dead_machine_is_never_up_at_a_node_that_joins_later() {
 }
 
 #[test]
-fn a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() {
+#[ignore = "make sim-small"]
+fn sim_a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() {
     for end in [Cluster::stop, Cluster::cut_power] {
         let mut cluster = Cluster::new(1, 2, Options { detects: true, ..authenticated("s") });
         // With an IP address in the name, a heartbeat and an answer have the same description.
@@ -281,7 +282,8 @@ fn sim_a_laptop_sleeps_for_a_night() {
 }
 
 #[test]
-fn a_frozen_daemon_reports_no_living_node_as_down() {
+#[ignore = "make sim-small"]
+fn sim_a_frozen_daemon_reports_no_living_node_as_down() {
     let mut cluster = Cluster::new(1, 10, authenticated("s"));
     cluster.run_until(seconds(1), Cluster::agrees);
     cluster.freeze(2);
@@ -357,7 +359,8 @@ fn sim_nodes_join_from_one_seed_and_stay_together_after_its_end() {
 }
 
 #[test]
-fn a_node_whose_first_requests_for_the_list_fail_joins_within_seconds() {
+#[ignore = "make sim-small"]
+fn sim_a_node_whose_first_requests_for_the_list_fail_joins_within_seconds() {
     let mut cluster = Cluster::new(1, 10, seeded(true));
     cluster.run_for(seconds(30));
     let new = cluster.add("new@h");
@@ -370,7 +373,8 @@ fn a_node_whose_first_requests_for_the_list_fail_joins_within_seconds() {
 }
 
 #[test]
-fn one_link_is_broken() {
+#[ignore = "make sim-small"]
+fn sim_one_link_is_broken() {
     for (detects, expected) in [(false, 2), (true, 0)] {
         let mut cluster = Cluster::new(1, 6, Options { detects, ..authenticated("s") });
         cluster.run_until(seconds(1), Cluster::agrees);

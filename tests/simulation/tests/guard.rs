@@ -1,6 +1,5 @@
 //! `disconnect_after`: the real guards and detectors, with a model of the Erlang connections. The limits are those of
 //! `docs/guides/dead-machines.md`.
-#![cfg(test)]
 
 use std::{ops::Range, time::Duration};
 
@@ -145,7 +144,8 @@ fn a_paused_process_is_not_closed_after_its_network_has_returned() {
 }
 
 #[test]
-fn a_paused_member_delays_the_closing_until_it_continues() {
+#[ignore = "make sim-small"]
+fn sim_a_paused_member_delays_the_closing_until_it_continues() {
     for seed in SEEDS {
         let mut cluster = guarded(seed, 5, ms(0));
         cluster.erlang.paused.insert(4);
@@ -179,7 +179,8 @@ fn a_new_connection_is_closed_only_if_the_daemon_has_answered_since() {
 }
 
 #[test]
-fn a_node_whose_daemon_has_just_left_prevents_the_closing() {
+#[ignore = "make sim-small"]
+fn sim_a_node_whose_daemon_has_just_left_prevents_the_closing() {
     for (seed, cut_off) in SEEDS.zip([0..1, 1..2].into_iter().cycle()) {
         let mut cluster = guarded(seed, 4, ms(0));
         cluster.leave(0);

@@ -1,7 +1,6 @@
 //! One daemon has a CPU limit, and all members ping it together.
 //!
 //! These detectors have no handshakes, so a real daemon needs more time. Measure a change with real daemons too.
-#![cfg(test)]
 
 use std::time::Duration;
 

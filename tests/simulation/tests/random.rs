@@ -7,7 +7,6 @@
 //!
 //! If a check fails, proptest shrinks the faults and prints them. `PROPTEST_RNG_SEED` sets the seed,
 //! `PROPTEST_CASES` the number of clusters, `SIM_NODES` their size, and `SIM_MINUTES` the time with faults.
-#![cfg(test)]
 
 use std::{cell::RefCell, env, fs, path::Path, time::Duration};
 
@@ -92,15 +91,9 @@ enum MachineFault {
 
 #[test]
 #[ignore = "make sim-small"]
-fn sim_the_rules_hold_in_a_few_clusters() {
-    simulate(16, 5, 2, LAST_PHASES[0]);
-}
-
-#[test]
-#[ignore = "make sim-small"]
 fn sim_the_rules_hold_in_many_clusters() {
     let (nodes, minutes) = (variable("SIM_NODES", 7), variable("SIM_MINUTES", 5));
-    let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into(), Duration::MAX);
+    let recoveries = simulate(ProptestConfig::default().cases, nodes.into(), minutes.into());
     let seed = env::var("PROPTEST_RNG_SEED").ok();
     let result = json!({ "nodes": nodes, "minutes": minutes, "seed": seed, "recovered_after_s": recoveries });
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../reliability/sim");
@@ -113,7 +106,7 @@ fn variable(name: &str, default: u16) -> u16 {
 }
 
 /// Returns for each cluster the seconds from the end of the faults until all daemons agree.
-fn simulate(cases: u32, nodes: usize, minutes: u64, last_phase_max: Duration) -> Vec<f64> {
+fn simulate(cases: u32, nodes: usize, minutes: u64) -> Vec<f64> {
     let config = ProptestConfig {
         cases,
         failure_persistence: None,
@@ -122,7 +115,6 @@ fn simulate(cases: u32, nodes: usize, minutes: u64, last_phase_max: Duration) ->
     };
     let recoveries = RefCell::new(Vec::new());
     let result = TestRunner::new(config).run(&scripts(nodes, minutes), |script| {
-        let script = Script { last_phase: script.last_phase.min(last_phase_max), ..script };
         let recovery = run(script, nodes, Duration::from_mins(minutes));
         recoveries.borrow_mut().push(recovery.as_secs_f64());
         Ok(())

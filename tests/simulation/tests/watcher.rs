@@ -1,5 +1,4 @@
 //! The failure detector of a daemon without a node. In each cluster, that is the daemon 0.
-#![cfg(test)]
 
 use std::time::Duration;
 
@@ -28,7 +27,8 @@ fn own_findings(cluster: &Detectors) -> Vec<(usize, Liveness)> {
 }
 
 #[test]
-fn a_watcher_reports_a_death_as_soon_as_the_members_do_and_then_the_return() {
+#[ignore = "make sim-small"]
+fn sim_a_watcher_reports_a_death_as_soon_as_the_members_do_and_then_the_return() {
     let one_ring = [1, 3, 100].into_iter().flat_map(|members| clusters(members, |_, _| true));
     let two_rings = clusters(100, |one, other| one % 2 == other % 2);
     let no_ring = clusters(10, |_, _| false);
@@ -81,7 +81,8 @@ fn a_watcher_works_without_udp() {
 }
 
 #[test]
-fn a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
+#[ignore = "make sim-small"]
+fn sim_a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
     for mut cluster in clusters(100, |_, _| true) {
         cluster.run_for(ms(10_000));
         // Each member sends two pings per second, and the watcher at most ten. Each ping has an ack.
@@ -95,7 +96,8 @@ fn a_watcher_is_no_witness_and_sends_a_limited_number_of_pings() {
 
 /// A list that first shrinks would send all requests of a proxy to its last member.
 #[test]
-fn a_daemon_that_is_cut_off_loses_all_members_at_the_same_time() {
+#[ignore = "make sim-small"]
+fn sim_a_daemon_that_is_cut_off_loses_all_members_at_the_same_time() {
     let members = (0..3).map(|seed| Detectors::new(seed, 61));
     for mut cluster in clusters(60, |_, _| true).chain(members) {
         cluster.cut_off(0..1);

@@ -21,7 +21,7 @@ mod wait;
 
 pub use self::{
     file::write_file,
-    port::free_port,
+    port::{free_port, listen},
     process::{Process, tied},
     random::random,
     released::{check_released_bytes, read_released, released_path},

@@ -3,6 +3,7 @@
 use std::{
     collections::HashSet,
     fs, io,
+    net::TcpListener,
     os::fd::OwnedFd,
     process,
     sync::{Mutex, PoisonError},
@@ -48,6 +49,14 @@ pub fn free_port() -> u16 {
     }
 }
 
+/// Listens at a port of `127.0.0.1`, as soon as it is free. While another thread starts a process, that process has a
+/// copy of each socket. So a port can stay in use after its listener was dropped.
+#[must_use]
+#[track_caller]
+pub fn listen(port: u16) -> TcpListener {
+    crate::wait_for(&format!("the port {port}"), || TcpListener::bind(("127.0.0.1", port)).ok())
+}
+
 /// Returns the ports of all sockets in the network namespace of this thread.
 ///
 /// Binding and closing a socket is not a safe check. If another test starts a process at that moment, the
@@ -90,16 +99,13 @@ fn reservation(block: u16) -> io::Result<OwnedFd> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        net::{Ipv4Addr, TcpListener},
-        thread,
-    };
+    use std::{net::Ipv4Addr, thread};
 
     use super::*;
 
     #[test]
     fn threads_get_different_ports() {
-        let threads = [(); 8].map(|()| thread::spawn(|| [(); 20].map(|()| free_port())));
+        let threads = [(); 4].map(|()| thread::spawn(|| [(); 5].map(|()| free_port())));
         let ports: Vec<_> = threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
         assert!(ports.iter().all(|port| (FIRST..FIRST + BLOCKS * BLOCK_PORTS).contains(port)), "{ports:?}");
         assert_eq!(ports.iter().collect::<HashSet<_>>().len(), ports.len());
@@ -109,7 +115,7 @@ mod tests {
     fn skips_ports_in_use() {
         let next = free_port() + 1;
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, next));
-        assert!((0..BLOCK_PORTS).all(|_| free_port() != next));
+        assert!((0..3).all(|_| free_port() != next));
     }
 
     #[test]

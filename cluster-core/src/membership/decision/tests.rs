@@ -29,19 +29,28 @@ struct Facts {
 }
 
 #[test]
+fn the_rules_hold_for_all_combinations_of_evidence_with_one_source() {
+    check_rules(|values| values.sources(true).into_iter().map(|source| vec![source]).collect());
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn the_rules_hold_for_all_pairs_of_sources_without_statements() {
+    check_rules(|values| {
+        let plain = values.sources(false);
+        plain.iter().flat_map(|first| plain.iter().map(|second| vec![*first, *second])).collect()
+    });
+}
+
 #[expect(clippy::disallowed_methods, reason = "the first instant has to come from a clock")]
-fn the_rules_hold_for_all_combinations_of_evidence() {
+fn check_rules(cases: fn(&Values) -> Vec<Vec<Source<'_>>>) {
     let values = Values {
         start: Now { instant: Instant::now(), wall: UNIX_EPOCH },
         lost: ReasonCode::ConnectionLost.because("it broke"),
         earlier: ReasonCode::Silent.because("an earlier reason"),
     };
-    let single = values.sources(true);
-    // With two sources, each kind of pair appears in both orders, without the statements of the second.
-    let plain = values.sources(false);
-    let pairs = plain.iter().flat_map(|first| plain.iter().step_by(7).map(|second| vec![*first, *second]));
     let mut count = 0;
-    for sources in single.iter().map(|source| vec![*source]).chain(pairs) {
+    for sources in cases(&values) {
         for evidence in values.evidence(&sources) {
             let (facts, decision) = (Facts::of(&evidence), decide(&evidence));
             let context = || format!("{evidence:#?}\n{decision:#?}");
@@ -51,7 +60,7 @@ fn the_rules_hold_for_all_combinations_of_evidence() {
             count += 1;
         }
     }
-    assert!(count > 300_000, "{count}");
+    assert!(count > 10_000, "{count}");
 }
 
 type Outcome = Result<(), &'static str>;

@@ -58,7 +58,7 @@ fn write(directory: &Path, cursor: Option<Cursor>, events_max: u64, seed: u64) {
     let last = now.revision + events_max;
     while now.revision < last {
         let events: Vec<_> = (now.revision + 1..=now.revision + random.u64(1..6)).map(event).collect();
-        for event in events.iter() {
+        for event in &events {
             now.apply(event);
         }
         writer.publish(events, now.clone());
@@ -224,6 +224,7 @@ fn kill(mut child: Child, life: Duration, is_early: bool) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn no_event_is_lost_in_fifty_kills() {
     kill_again_and_again(50);
 }

@@ -1,10 +1,6 @@
 //! The web page as an operator uses it: with the mouse, by keyboard, and while the daemon does not respond.
 
-use std::{
-    net::{TcpListener, TcpStream},
-    thread,
-    time::Duration,
-};
+use std::{net::TcpStream, thread, time::Duration};
 
 use super::WebHost;
 use crate::harness::{
@@ -34,7 +30,7 @@ struct Service {
 
 impl Service {
     fn start(port: u16) -> Self {
-        let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        let listener = test_support::listen(port);
         let port = listener.local_addr().unwrap().port();
         let accepting = thread::spawn(move || {
             let mut connections = Vec::new();

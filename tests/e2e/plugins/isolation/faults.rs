@@ -152,6 +152,7 @@ fn plugins_with_panic_abort_need_a_process() {
 
 /// A strategy that awaits something for longer than `hang_after` does not count as hung.
 #[test]
+#[ignore = "make test-long"]
 fn a_waiting_plugin_is_not_restarted() {
     let host = start(&format!(
         "{}[topologies.sleeping]\nstrategy = \"slow\"\nconnect = \"none\"\n\
