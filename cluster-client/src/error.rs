@@ -82,7 +82,7 @@ impl Error {
     pub(crate) fn unexpected_response(cause: serde_json::Error) -> Self {
         Self::new(ErrorKind::UnexpectedResponse, "unexpected response")
             .because(cause)
-            .with_help("check that the server is cluster-host, and of the same version")
+            .with_help("check that the server is cluster-host, of the same or a neighbouring release")
     }
 
     /// Whether the same request may succeed later without any change by the operator.

@@ -37,6 +37,7 @@
 -define(EXPLAINING_MAX, 100).
 -define(NOT_RUNNING, <<"cluster-host does not run: see the log of this node">>).
 
+%% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
 -record(state, {
     options :: cluster_host_secret:hidden(options()),
     functions :: cluster_host_secret:hidden(map()),
@@ -480,13 +481,16 @@ handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = 
     Cancelled = [Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id],
     [exit(Pid, kill) || Pid <- Cancelled],
     State#state{requests = maps:without(Cancelled, Requests)};
+handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
+    case Member =/= nil orelse Type =:= <<"node_left">> of
+        true -> handle_event(Event, State);
+        false -> State
+    end;
 handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) ->
     Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
     {Server, Marked} = {self(), Request#{suspect => is_suspect(maps:get(<<"node">>, Request, nil), State)}},
     Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
     State#state{requests = Requests#{Pid => Request}};
-handle_message(#{<<"node">> := Node, <<"member">> := _} = Event, State) when Node =/= nil ->
-    handle_event(Event, State);
 handle_message(_, State) ->
     State.
 

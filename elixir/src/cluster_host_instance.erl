@@ -8,6 +8,10 @@
 
 %% Time limit for the check of the configuration, which takes milliseconds.
 -define(CHECK_MS_MAX, 30000).
+-define(PLATFORM_HELP,
+    "; the package has programs for Linux and macOS on x86_64 and aarch64: "
+    "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`"
+).
 
 %% Checks the options, and returns after the first connection attempts.
 -spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
@@ -98,10 +102,11 @@ check(Options) ->
         {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun(Output) -> errors(Output, Options) end, Lines);
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
             Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- lists:map(fun message/1, Lines)],
-            no_program(Options, ["it ended with status ", integer_to_list(Status) | Logged]);
-        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, Reason);
+            %% An error of the program has its own fix.
+            no_program(Options, ["it ended with status ", integer_to_list(Status), Logged | [?PLATFORM_HELP || Logged =:= []]]);
+        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, [Reason, ?PLATFORM_HELP]);
         %% The program ended before it had read its input.
-        {'DOWN', Monitor, _, _, _} -> no_program(Options, "it ended immediately")
+        {'DOWN', Monitor, _, _, _} -> no_program(Options, ["it ended immediately", ?PLATFORM_HELP])
     after ?CHECK_MS_MAX ->
         exit(Pid, kill),
         demonitor(Monitor, [flush]),
@@ -111,11 +116,8 @@ check(Options) ->
 %% A node with a name would stay alone unnoticed. Tests and development must also work on other platforms.
 no_program(Options, Reason) ->
     {Program, _} = cluster_host_config:program(Options),
-    Format =
-        "cannot run ~ts on ~s: ~ts; the package has programs for Linux and macOS on x86_64 and aarch64: "
-        "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`",
     cluster_host_config:is_alone(Options) orelse
-        throw({no_program, io_lib:format(Format, [Program, erlang:system_info(system_architecture), Reason])}),
+        throw({no_program, io_lib:format("cannot run ~ts on ~s: ~ts", [Program, erlang:system_info(system_architecture), Reason])}),
     [].
 
 output(Port, Output) ->

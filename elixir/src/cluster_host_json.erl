@@ -22,7 +22,7 @@ decode(Text) ->
 -else.
 
 %% Earlier versions of OTP have no module `json`. This `decode` reads what cluster-host writes: no white space
-%% between tokens, no fractions, and characters outside of ASCII unescaped.
+%% between tokens, and characters outside of ASCII unescaped.
 
 encode(nil) -> <<"null">>;
 encode(Value) when is_boolean(Value) -> atom_to_binary(Value, utf8);
@@ -52,10 +52,7 @@ value(<<"{}", Rest/binary>>) -> {#{}, Rest};
 value(<<$[, Rest/binary>>) -> items(Rest, []);
 value(<<${, Rest/binary>>) -> pairs(Rest, #{});
 value(<<$", Rest/binary>>) -> string(Rest, <<>>);
-value(<<$-, Rest/binary>>) ->
-    {Number, More} = integer(Rest, 0),
-    {-Number, More};
-value(<<Digit, _/binary>> = Text) when Digit >= $0, Digit =< $9 -> integer(Text, 0).
+value(Text) -> number(Text, <<>>).
 
 items(Text, Items) ->
     case value(Text) of
@@ -83,7 +80,14 @@ unescape($r) -> $\r;
 unescape($t) -> $\t;
 unescape(Character) -> Character.
 
-integer(<<Digit, Rest/binary>>, Number) when Digit >= $0, Digit =< $9 -> integer(Rest, Number * 10 + Digit - $0);
-integer(Rest, Number) -> {Number, Rest}.
+number(<<Character, Rest/binary>>, Number) when Character =/= $,, Character =/= $], Character =/= $} ->
+    number(Rest, <<Number/binary, Character>>);
+number(Rest, Number) ->
+    case string:to_integer(Number) of
+        {Integer, <<>>} -> {Integer, Rest};
+        {_, <<$., _/binary>>} -> {binary_to_float(Number), Rest};
+        %% Erlang requires a fraction before an exponent.
+        {Integer, Exponent} -> {binary_to_float(<<(integer_to_binary(Integer))/binary, ".0", Exponent/binary>>), Rest}
+    end.
 
 -endif.

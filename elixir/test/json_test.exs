@@ -9,6 +9,10 @@ defmodule JsonTest do
              value
   end
 
+  test "decodes each form of a number" do
+    assert :cluster_host_json.decode("[7,-0.5,1e3,2.5E-2,-1e+2]") === [7, -0.5, 1000.0, 0.025, -100.0]
+  end
+
   test "decodes each escape of JSON" do
     assert :cluster_host_json.decode(~S("\"\\\/\b\f\n\r\tA\u001f")) == "\"\\/\b\f\n\r\tA\x1F"
   end

@@ -77,13 +77,13 @@ defmodule StartTest do
     named = start("a")
 
     for {program, reason} <- [
-          {"/missing", "no such file or directory"},
-          {foreign, "it ended"},
-          {failing, "it ended with status 2: no memory"}
+          {"/missing", "no such file or directory.*CLUSTER_HOST_PLATFORM"},
+          {foreign, "it ended.*CLUSTER_HOST_PLATFORM"},
+          {failing, "it ended with status 2: no memory$"}
         ] do
       options = [topologies: [shop: [strategy: "local_epmd"]], program: program]
       assert {:error, {%RuntimeError{message: message}, _}} = call(named, ClusterHost, :start_link, [options])
-      assert message =~ ~r/^cannot run #{program} on .*linux.*: #{reason}.*CLUSTER_HOST_PLATFORM/
+      assert message =~ ~r/^cannot run #{program} on .*linux.*: #{reason}/
       start_supervised!({ClusterHost, options}, id: program)
     end
   end

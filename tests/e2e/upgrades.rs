@@ -60,7 +60,13 @@ impl Restarted {
 
 #[test]
 fn the_configuration_and_the_state_of_the_last_release_are_read() {
-    Restarted::with(&[]).check_restored();
+    let restarted = Restarted::with(&[]);
+    restarted.check_restored();
+    // The source has another path than in the recording, so the daemon begins a generation.
+    let written = restarted
+        .host
+        .wait_for("a snapshot", || fs::read_to_string(restarted.directory.join("0000000003.snapshot")).ok());
+    assert!(written.contains(r#"{"format":1,"#), "the last release cannot read {written}");
 }
 
 #[test]
@@ -140,6 +146,10 @@ fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
     let current = options(include_str!("../../docs/reference/configuration.md"));
     assert!(released.len() > 200);
     assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);
+    for (heading, option) in current.difference(&released).filter_map(|added| added.split_once(" | ")) {
+        let is_in_old_table = !option.contains('.') && released.iter().any(|old| old.starts_with(heading));
+        assert!(!is_in_old_table || !option.ends_with("= required"), "{heading}: {option} needs a default");
+    }
 }
 
 /// Returns one text for each type that an option accepts, from the tables of the reference.

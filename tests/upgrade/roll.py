@@ -35,7 +35,6 @@ OTHER = {"old": "new", "new": "old"}
 SECRET = "the secret of the test for upgrades"
 REQUEST_SECONDS = 0.05
 # A single report takes 0.9 to 1.4 s, by the time since the last ping. So the medians of several deaths are compared.
-VICTIMS = 2 * INSTANCES
 DEATH_RATIO_MAX = 1.5
 # The wait of the guide between `drain` and the stop.
 DRAIN_SECONDS = 3
@@ -73,10 +72,12 @@ def run(versions, setup):
 def roll_forward_and_back(site):
     site.form()
     with site.load() as requests:
-        control = statistics.median(map(site.kill, VICTIMS))
+        control = statistics.median(map(site.kill, 2 * INSTANCES))
         site.roll([1, 3], "new")
-        mixed = statistics.median(map(site.kill, VICTIMS))
-        site.roll([WATCHER, 2, 4], "new")
+        deaths = list(map(site.kill, INSTANCES))
+        site.roll([WATCHER], "new")
+        mixed = statistics.median([*deaths, *map(site.kill, INSTANCES)])
+        site.roll([2, 4], "new")
         site.roll([3, WATCHER, 4, 1, 2], "old")
     failed = [(start, stop) for start, stop, is_ok in requests if not is_ok]
     # A machine that dies takes its requests in flight with it.
@@ -101,7 +102,7 @@ class FixedList:
     def __init__(self, versions, directory, log):
         self.versions, self.directory, self.log = versions, directory, log
         self.network, self.processes, self.daemons, self.deaths = Network(len(MACHINES)), [], {}, []
-        self.running = dict.fromkeys(MACHINES, "old")
+        self.running, self.restarting = dict.fromkeys(MACHINES, "old"), None
         # For each machine, its events with their times, and the process that follows them.
         self.events, self.followers = {}, {}
 
@@ -139,15 +140,21 @@ class FixedList:
         """Restarts only the daemon, so even its own node must stay up, and its saved state must continue."""
         with self.touching():
             epoch = self.members(machine)["epoch"]
+            if machine != WATCHER:
+                self.command(machine, "attributes", f"next={version}")
             self.restart(machine, version)
-            assert self.members(machine)["epoch"] == epoch, f"machine {machine} has lost its state"
+            after = self.members(machine)
+            has_attribute = all(member["attributes"].get("next") == version for member in after["members"] if member["self"])
+            assert after["epoch"] == epoch and has_attribute, f"machine {machine} has lost its state"
 
     def restart(self, machine, version):
+        self.restarting = machine
         self.daemons[machine].terminate()
         self.daemons[machine].wait()
         self.running[machine] = version
         self.start(machine)
         self.wait_complete()
+        self.restarting = None
 
     def kill(self, victim):
         """Returns the seconds until all other machines report the death. Then the machine starts again."""
@@ -181,13 +188,15 @@ class FixedList:
         return {event["node"]: at for at, event in reversed(events) if event["type"] in ("node_down", "node_left")}
 
     def check_dns(self, expected):
+        watcher, was_restarting = self.daemons[WATCHER], self.restarting == WATCHER
         with self.network.inside(WATCHER), socket.socket(type=socket.SOCK_DGRAM) as client:
-            client.settimeout(1)
-            client.sendto(QUERY, ("127.0.0.1", 8600))
+            client.settimeout(5)
+            client.connect(("127.0.0.1", 8600))
+            client.send(QUERY)
             try:
                 response = client.recv(512)
             except OSError:
-                # The watcher restarts.
+                assert was_restarting or self.restarting == WATCHER or watcher is not self.daemons[WATCHER], "DNS does not answer"
                 return
         missing = [machine for machine in expected if b"\0\4" + socket.inet_aton(address(machine)) not in response]
         assert not missing, f"DNS lacks the machines {missing}"
@@ -217,6 +226,10 @@ class FixedList:
     def members(self, machine):
         command = self.client(machine, OTHER[self.running[machine]], "members", "--json")
         return json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=self.log).stdout or "{}")
+
+    def command(self, machine, *arguments):
+        process = self.spawn(machine, self.client(machine, OTHER[self.running[machine]], *arguments))
+        assert process.wait() == 0, f"machine {machine} refuses {arguments}"
 
     def client(self, machine, version, *arguments):
         return [self.versions / version / "cluster-host", *arguments, "--api", self.api(machine)]
@@ -268,7 +281,7 @@ class Elixir(FixedList):
         if machine == WATCHER:
             return super().replace(machine, version)
         with self.touching(machine):
-            assert self.spawn(machine, self.client(machine, version, "drain")).wait() == 0, f"machine {machine} does not drain"
+            self.command(machine, "drain")
             time.sleep(DRAIN_SECONDS)
             self.restart(machine, version)
 

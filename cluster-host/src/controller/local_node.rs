@@ -174,7 +174,7 @@ impl LocalNodeTracker {
         self.run = Run::Running;
     }
 
-    /// Records that the node leaves, if the next daemon could otherwise continue this start of the node.
+    /// Records that the node leaves, if the next daemon could otherwise continue this incarnation.
     pub(super) fn leave(&mut self) {
         let has_changes = self.local.leaving || !self.overrides.is_empty();
         if self.is_sidecar && (has_changes || self.outlives_daemon()) {

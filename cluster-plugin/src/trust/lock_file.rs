@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::inspect::{ContentHash, InspectedPlugin};
 
 /// The only supported format. Other formats are an error, because a part that is not understood could forbid
-/// a plugin.
+/// a plugin. So a release may write a new key or format only if the previous release reads it.
 const FORMAT: u32 = 1;
 /// Limit of the size of a lock file.
 const LOCK_BYTES_MAX: u64 = 1024 * 1024;
@@ -281,6 +281,13 @@ mod tests {
         // A version that is installed again becomes the first one.
         let installed_again = lock(&[plugin("a", "2", "x86", '2')]).add_older(older);
         assert_eq!(versions(&installed_again)[..4], ["a 2 x86", "a 4 x86", "a 3 x86", "a 1 x86"]);
+    }
+
+    #[test]
+    fn a_file_has_the_text_of_the_last_release() {
+        let released = test_support::read_released("plugins.lock");
+        let written = LockFile::parse(&released, Path::new("plugins.lock")).unwrap().render().unwrap();
+        assert_eq!(written.trim_start_matches(HEADER).trim(), released.trim());
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::{
     },
 };
 
+/// Hooks of the last release read these keys and variables, so the expected texts may only grow.
 #[track_caller]
 fn check(event: &CloudEvent, expected: &Expect) {
     let body: Value = serde_json::from_slice(&event.body).unwrap();

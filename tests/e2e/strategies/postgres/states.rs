@@ -209,7 +209,8 @@ fn the_rows_of_the_last_release_are_read_and_written() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run(&test_support::read_released("table.sql"));
     let host = start(&plugins, &server.config(), "a@h");
-    host.wait_up(&["a@h", "up@h"]);
+    host.wait("the living nodes", |view| view.up() == ["a@h", "up@h"].into());
+    host.wait_topology("t", "the own row", |topology| topology["includes_self"] == true);
     host.wait("the other rows", |view| {
         ["leaving@h", "failing@h", "left@h", "expired@h"].map(|node| view.state(node))
             == [Some("leaving"), Some("discovered"), None, None]
