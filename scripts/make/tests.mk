@@ -152,7 +152,7 @@ test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs mic
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 # Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
-UPGRADE_FROM ?= 826c378c98b43c51c778df7fea2351cde4a77a48
+UPGRADE_FROM ?= e9963331a52b59e9bd0d8e4f2a63bb714510ec3e
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
