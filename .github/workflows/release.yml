@@ -36,8 +36,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: ./.github/actions/debian
-      - run: make dist ARCH=x86_64
-      - run: make dist ARCH=aarch64
+      - run: make dist ARCH=x86_64 && make dist ARCH=aarch64
+        env:
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
       - run: make test-dist STRICT=1
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: linux, path: dist/cluster-host*, if-no-files-found: error }

@@ -22,6 +22,9 @@ pub const CONNECTOR_DEFAULT: &str = "erlang";
 const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd";
 /// Limit of the rejected files that a [`LookupError`] lists.
 const REJECTED_SHOWN_MAX: usize = 3;
+/// The only recipe that needs a plugin file.
+const EC2_RECIPE: &str =
+    "`ec2` and `ecs` are in the plugin strategy-ec2: docs/strategies/aws.md shows how to install it";
 
 /// The available plugins: those linked into this program, and the files of a plugin directory. None of their
 /// code has run.
@@ -342,7 +345,10 @@ impl PluginRegistry {
         let similar = cluster_sdk::config::nearest(name, names.iter().copied());
         if !self.is_static || !self.files().is_empty() {
             reasons.extend(self.directory_error().map(ToString::to_string));
-        } else if similar.is_none() && reasons.is_empty() {
+        } else if similar.is_none()
+            && reasons.is_empty()
+            && recipe(name).is_none_or(|recipe| recipe == EC2_RECIPE)
+        {
             reasons.push(RejectReason::StaticProgram.to_string());
         }
         let rejected: Vec<_> = self.files().iter().filter_map(|file| file.result.as_ref().err()).collect();
@@ -384,9 +390,7 @@ fn recipe(strategy: &str) -> Option<&'static str> {
         "static" => {
             "for a fixed list, use the strategy `epmd`, with config = { hosts = [\"web@10.0.0.2\"] }; it needs no Erlang"
         }
-        "ec2" | "ecs" | "aws" => {
-            "`ec2` and `ecs` are in the plugin strategy-ec2: docs/strategies/aws.md shows how to install it"
-        }
+        "ec2" | "ecs" | "aws" => EC2_RECIPE,
         "serf" | "swim" | "memberlist" | "multicast" => "use the strategy `authenticated_gossip`",
         "k8s" => "use the strategy `kubernetes`",
         _ => return None,

@@ -482,7 +482,7 @@ handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = 
     [exit(Pid, kill) || Pid <- Cancelled],
     State#state{requests = maps:without(Cancelled, Requests)};
 handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
-    case Member =/= nil orelse Type =:= <<"node_left">> of
+    case is_binary(maps:get(<<"node">>, Event, nil)) andalso (Member =/= nil orelse Type =:= <<"node_left">>) of
         true -> handle_event(Event, State);
         false -> State
     end;

@@ -157,6 +157,12 @@ wait_until "the status has the error" refused
 equal state "$(property ActiveState)/$(property SubState)" active/running
 cp /tmp/good.toml "$config"
 
+step "the restarts so far have killed no plugin process"
+[[ $(journalctl --unit cluster-host) != *"ended with signal: 15"* ]] || fail "systemd has sent SIGTERM to a plugin process"
+for unit in cluster-host cluster-host@api; do
+    equal "KillMode of $unit" "$(systemctl show "$unit" --property KillMode --value)" mixed
+done
+
 step "watchdog: systemd restarts a frozen daemon"
 mkdir -p /etc/systemd/system/cluster-host.service.d
 printf '[Service]\nWatchdogSec=2s\nTimeoutAbortSec=1s\n' >/etc/systemd/system/cluster-host.service.d/watchdog.conf

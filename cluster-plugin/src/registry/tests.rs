@@ -79,6 +79,7 @@ fn a_static_program_refuses_plugin_files_and_their_configuration() {
         PluginRegistry { is_static: true, ..PluginRegistry::scan(&directory.path().join("missing")) };
     let unknown = registry.find(ExportKind::Strategy, "ec2").unwrap_err().to_string();
     assert!(unknown.contains("cannot load plugin files") && !unknown.contains("missing"), "{unknown}");
+    assert!(!registry.find(ExportKind::Strategy, "k8s").unwrap_err().to_string().contains("static"));
     assert!(error(true, Some("plugins.lock")).unwrap().ends_with(", or remove [plugins]"));
     write(&directory.path().join("a.so"), &plugin());
     assert_eq!(error(false, Some("plugins.lock")), None);
