@@ -8,7 +8,9 @@ use super::table::{Bytes, Code, Instance, PluginTable_Ref, StopCode};
 use crate::{connector::Operation, context::StopReason, host::RawHostCalls, local::LocalNode};
 
 /// Number of times that a drop checks whether the thread of an instance has ended.
-const DROP_CHECKS_MAX: u32 = 1_000;
+const DROP_CHECKS_MAX: u32 = 200;
+/// Time between these checks. A yield would take a complete time slice on a busy machine.
+const DROP_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 
 /// Running strategy or connector. To free it, call [`stop`](Self::stop), wait for
 /// [`exited`](crate::host::HostCallbacks::exited), and drop it. If its thread still runs then, its memory is
@@ -152,7 +154,7 @@ impl Drop for RunningInstance {
             if self.destroy() {
                 return;
             }
-            thread::yield_now();
+            thread::park_timeout(DROP_CHECK_INTERVAL);
         }
         // The thread may still call the host.
         leak(Arc::clone(&self.calls));
