@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Writes the tables and plots of docs/reference/reliability.md from the results of `make sim`, `make fuzz` and `make faults`."""
 
-import datetime
 import html
 import json
 import os
-import re
 import statistics
-import subprocess
 import sys
 from pathlib import Path
+
+from generated import fill, versions
 
 RESULTS = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "reliability"
 PAGE = Path("docs/reference/reliability.md")
@@ -23,20 +22,12 @@ def main():
         "sim": simulations(read("sim/*.json", "make sim")),
         "fuzz": fuzzing(read("fuzz.json", "make fuzz")[0]),
     }
-    marked = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
-    PAGE.write_text(marked.sub(lambda match: f"{match[1]}\n{sections[match[2]]}\n\n{match[3]}", PAGE.read_text()))
+    fill(PAGE, sections)
 
 
 def read(pattern, command):
     results = [json.loads(path.read_text()) for path in sorted(RESULTS.glob(pattern))]
     return results or sys.exit(f"error: {RESULTS / pattern} is missing; run {command}")
-
-
-def versions():
-    commit = subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], text=True).strip()
-    rust = subprocess.check_output(["rustc", "--version"], text=True).split()[1]
-    linux = re.match(r"[\d.]+", os.uname().release)[0]
-    return f"Results of {datetime.date.today()}: commit {commit}, Rust {rust}, Linux {linux}, {os.cpu_count()} cores."
 
 
 def faults(results):

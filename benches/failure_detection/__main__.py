@@ -2,7 +2,7 @@
 
 Each node is a process in its own network namespace. The set-ups of one size run at the same time, and begin each step
 together. Results are appended to a file, and the report shows the latest result of each step. The exit code is 1 if a
-goal is missed or a step fails.
+step fails.
 
 steps:
   timing    rest              packets, CPU time and memory without faults
@@ -54,6 +54,9 @@ CASES_NEIGHBOURS = 8192
 
 def main():
     options = parse_arguments()
+    if options.check:
+        prepare(options, set(options.steps))
+        return 0
     if options.test:
         prepare(options, {"cases"})
         return 0 if suite.test(options) else 1
@@ -63,9 +66,8 @@ def main():
     latest = results.Results(options.results)
     if chart := plot.render(latest):
         options.plot.write_text(chart)
-    text = report.render(latest)
-    print(text)
-    return 0 if succeeded and report.MISSED not in text else 1
+    print(report.render(latest))
+    return 0 if succeeded else 1
 
 
 def parse_arguments():
@@ -95,20 +97,21 @@ def parse_arguments():
     )
     parser.add_argument("--cases", help="cases (default: all)", nargs="+", choices=CASES, metavar="CASE")
     parser.add_argument("--test", action="store_true", help="run the cases as tests")
-    option("--nodes", [50, 100], "sizes of the clusters", nargs="+", type=int)
-    option("--setups", ["gossip", "list", "seed", "serf"], "set-ups", nargs="+", choices=setup_names)
+    option("--nodes", [50], "sizes of the clusters", nargs="+", type=int)
+    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=setup_names)
     option("--program", target / "release/cluster-host", "the daemon", type=path)
     option("--plugins", ROOT / "plugins", "directory with the plugins for gossip and epmd", type=path)
     option("--bundle", target / "release/cluster-host-bundle", "the program of the package for Elixir", type=path)
     option("--serf", "serf", "the program of Serf")
     option("--results", target / "bench/failure-detection.jsonl", "raw results; the logs are next to them", type=path)
-    option("--plot", ROOT / "docs/images/failure-detection.svg", "file of the plot", type=path)
+    option("--plot", target / "bench/failure-detection.svg", "file of the plot", type=path)
     for step, seconds in dict(rest=80, link=40, busy=20, loss=300, split=90).items():
         option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
     option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
     option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")
     parser.add_argument("--without-detector", action="store_true", help="measure the strategies alone")
     parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
+    parser.add_argument("--check", action="store_true", help="measure nothing; check the tools and the ARP table")
     options = parser.parse_args()
     if not all(steps.NODES_MIN <= size <= NODES_MAX for size in options.nodes):
         parser.error(f"--nodes must be from {steps.NODES_MIN} to {NODES_MAX}")

@@ -1,6 +1,7 @@
 """Counts the failed requests through HAProxy during faults of the network: with our DNS, and with fixed servers.
 
 Both have the recipe of the guide. Retries can hide a wrong answer, so each case also checks the answers of DNS.
+The exit code is 1 after a wrong answer.
 The machine 0 has HAProxy and a watcher. The machines 1 and 2 have another service, and 3 and 4 have `web`.
 """
 
@@ -26,6 +27,7 @@ from pathlib import Path
 from cluster import now, spawn
 from network import PREFIX_BITS, Network, address
 from proxies import QUERY, ROOT, end, haproxy_recipe, succeeds, wait_until
+from report import marked, ratio_goal, table
 
 MEMBERS, INSTANCES = (1, 2, 3, 4), (3, 4)
 # Ports of HAProxy.
@@ -90,19 +92,17 @@ def main():
     parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
     parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
     parser.add_argument("--tonic", type=Path, help="the program of examples/tonic, to measure it too")
-    parser.add_argument("--test", action="store_true", help="fail only for a wrong answer of DNS")
     options = parser.parse_args()
     if os.geteuid():
         os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
     with multiprocessing.Pool(len(CASES), maxtasksperchild=1) as pool:
         results = pool.starmap(count_failures, [(options, case) for case in CASES], chunksize=1)
-    print("| Failed requests | cluster-host | Fixed servers | All requests |\n|---|---|---|---|")
+    print("| Failed requests | `cluster-host` | Fixed servers | All requests | Goal |\n|---|---|---|---|---|")
     for case, (ours, fixed, requests) in zip(CASES, results):
-        print(f"| `{case.__name__}`: {case.__doc__} | {ours} | {fixed} | {requests} |")
-    is_met = all(ours <= fixed + FURTHER_FAILURES_MAX for ours, fixed, _ in results)
+        goal = marked(f"≤ {FURTHER_FAILURES_MAX} more", ours <= fixed + FURTHER_FAILURES_MAX)
+        print(f"| {case.__doc__} | {ours} | {fixed} | {requests} | {goal} |")
     if options.tonic:
-        is_met &= measure_tonic(options) <= TONIC_RATIO_MAX
-    return 0 if is_met or options.test else 1
+        measure_tonic(options)
 
 
 def count_failures(options, case):
@@ -121,7 +121,7 @@ def count_failures(options, case):
 
 
 def measure_tonic(options):
-    """Returns the time from the death of a machine to the last failed call, relative to that of the member list."""
+    """Prints the time from the death of a machine to the last failed call, relative to that of the member list."""
     with open_site(options) as site:
         for machine in INSTANCES:
             site.start(machine, [options.tonic.resolve(), "serve", "0.0.0.0:8080"])
@@ -139,8 +139,9 @@ def measure_tonic(options):
             listed = min(at for at, line in events if at > died and b"node_down" in line)
             times.append((failed - died, listed - died))
     failed, listed = map(statistics.mean, zip(*times))
-    print(f"\nLast failed call of tonic: {failed:.2f} s. Member list: {listed:.2f} s. Ratio: {failed / listed:.2f}, goal {TONIC_RATIO_MAX}.")
-    return failed / listed
+    cells = [f"{failed:.2f} s", f"{listed:.2f} s", f"{failed / listed:.2f}", ratio_goal(failed / listed, TONIC_RATIO_MAX)]
+    titles = ["Dead machine until the last failed call of a tonic client", "Until the member list changes", "Ratio", "Goal"]
+    print("\n" + table(titles, [cells]))
 
 
 def read_lines(process):
@@ -262,4 +263,4 @@ connect = "none"''')
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

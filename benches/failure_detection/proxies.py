@@ -21,6 +21,7 @@ from pathlib import Path
 
 from cluster import now, spawn
 from network import Network, address
+from report import ratio_goal
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTHON = "/usr/bin/python3"
@@ -60,21 +61,20 @@ def main():
             for process in site.processes:
                 end(process)
     rows = [
-        (f"`kill -9` until all peers know: {name}", [run[machine] for run in crashes], ratio_max)
+        (f"`kill -9` until the DNS of all machines has followed: {name}", [run[machine] for run in crashes], ratio_max)
         for machine, (name, _, ratio_max) in APPLICATIONS.items()
     ]
     rows.append(("Dead machine until the last failed request through HAProxy", deaths, DEAD_MACHINE_RATIO_MAX))
-    print("| Mean and maximum | cluster-host | Consul | Ratio | Goal |\n|---|---|---|---|---|")
-    return 0 if all([print_row(*row) for row in rows]) else 1
+    print("| Mean and maximum | `cluster-host` | Consul | Ratio | Goal |\n|---|---|---|---|---|")
+    for row in rows:
+        print_row(*row)
 
 
 def print_row(name, runs, ratio_max):
-    """Returns whether the goal is met."""
     times = [[run[system] for run in runs] for system in SYSTEMS]
     ratio = statistics.mean(times[0]) / statistics.mean(times[1])
     cells = " | ".join(f"{statistics.mean(values):.2f} s, {max(values):.2f} s" for values in times)
-    print(f"| {name} | {cells} | {ratio:.2f} | {ratio_max}{'' if ratio <= ratio_max else ', missed'} |")
-    return ratio <= ratio_max
+    print(f"| {name} | {cells} | {ratio:.2f} | {ratio_goal(ratio, ratio_max)} |")
 
 
 def end(process):
@@ -240,4 +240,4 @@ def consul_config(machine, directory):
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -64,11 +64,11 @@ def render(results):
     """Returns the report. It contains `MISSED` if a goal is missed."""
     parts = []
     for size in results.sizes():
-        parts += [size_table(results, size), "\n".join(f"- {note}" for note in notes(results, size))]
+        parts += [f"### {size} nodes", size_table(results, size), "\n".join(f"- {note}" for note in notes(results, size))]
     if results.cases:
-        parts += [cases_table(results), "\n".join(f"- {note}" for note in case_notes(results))]
+        parts += ["### Faults of real networks", cases_table(results), "\n".join(f"- {note}" for note in case_notes(results))]
     if results.records("beam", BEAM_NODES, "beam"):
-        parts.append(beam_table(results))
+        parts += ["### Elixir nodes", beam_table(results)]
     return "\n\n".join(filter(None, parts))
 
 
@@ -88,7 +88,7 @@ def size_table(results, size):
             is_valid = all(map(is_valid_record, results.records(setup, size, row.step)))
             cells.append(cell(row, ours, theirs, has_goal, is_valid))
         lines.append([row.label.format(**records[0]), *cells, format_figure(theirs, row.unit), goal(row, has_goal)])
-    return table([f"{size} nodes", *setups, "Serf", "Goal"], lines)
+    return table(["Measurement", *setups, "Serf", "Goal"], lines)
 
 
 def cases_table(results):
@@ -158,7 +158,7 @@ def cell(row, ours, theirs, has_goal=True, is_valid=True):
         ratio = ours.value / theirs.value
         text += f" ({'under ' if theirs.is_lower_bound else ''}{ratio:.2f})"
         is_reached &= ratio <= row.ratio_max
-    return f"{text} {MISSED}" if has_goal and not is_reached else text
+    return marked(text, is_reached or not has_goal)
 
 
 def goal(row, has_goal=True):
@@ -167,6 +167,14 @@ def goal(row, has_goal=True):
     if has_goal and row.value_max is not None:
         return f"≤ {row.value_max:g}" if row.value_max else "0"
     return "none"
+
+
+def ratio_goal(ratio, ratio_max):
+    return marked(f"ratio ≤ {ratio_max:g}", ratio <= ratio_max)
+
+
+def marked(text, is_reached):
+    return text if is_reached else f"{text} {MISSED}"
 
 
 def is_valid_record(record):

@@ -2,14 +2,14 @@
 //!
 //! Both are measured alternately in several rounds, so that other load on the machine affects both. The
 //! median of the rounds is the result. Each benchmark is a binary:
-//! `cargo run --profile bench -p benches --bin sse`. Its exit code is 1 if a goal is missed.
-
-#![allow(clippy::print_stdout, reason = "benchmarks print their results")]
+//! `cargo run --profile bench -p benches --bin sse`. It prints tables in Markdown, and fails only if it
+//! cannot measure.
 
 mod lines;
 mod process;
+pub mod table;
 
-use std::{process::ExitCode, thread, time::Duration};
+use std::{thread, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -60,71 +60,6 @@ pub fn percentile(mut figures: Vec<f64>, percent: usize) -> f64 {
     figures.get(index).copied().unwrap_or(f64::NAN)
 }
 
-/// Prints the results of one benchmark, and counts the missed goals.
-#[derive(Debug)]
-pub struct Table {
-    name: &'static str,
-    missed: usize,
-}
-
-impl Table {
-    /// Creates a table. Each line starts with the name of the benchmark.
-    #[must_use]
-    pub fn new(name: &'static str) -> Self {
-        Self { name, missed: 0 }
-    }
-
-    /// Prints a line without a goal.
-    pub fn note(&self, line: &str) {
-        println!("{} {line}", self.name);
-    }
-
-    /// Prints the time of `cluster-host` and of the comparison, both in nanoseconds, and their ratio. `goal`
-    /// is the maximum ratio.
-    pub fn ratio(&mut self, case: &str, ours: f64, (comparison, theirs): (&str, f64), goal: Option<f64>) {
-        let ratio = ours / theirs;
-        let line = format!(
-            "{} {case}: cluster-host {}, {comparison} {}, ratio {ratio:.3}",
-            self.name,
-            nanoseconds(ours),
-            nanoseconds(theirs)
-        );
-        match goal {
-            Some(goal) => println!("{line} (goal ≤ {goal:.3}) {}", self.result(ratio <= goal)),
-            None => println!("{line}"),
-        }
-    }
-
-    /// Prints a statement with `ok`, or with `MISSED` if it is false.
-    pub fn check(&mut self, statement: &str, is_true: bool) {
-        let result = self.result(is_true);
-        println!("{} {statement}: {result}", self.name);
-    }
-
-    fn result(&mut self, is_reached: bool) -> &'static str {
-        if is_reached {
-            return "ok";
-        }
-        self.missed += 1;
-        "MISSED"
-    }
-
-    /// Returns the exit code: failure if a goal was missed.
-    #[must_use]
-    pub fn exit(self) -> ExitCode {
-        if self.missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-    }
-}
-
-/// Formats nanoseconds in a suitable unit.
-fn nanoseconds(figure: f64) -> String {
-    match figure {
-        _ if figure < 1e3 => format!("{figure:.1} ns"),
-        _ if figure < 1e6 => format!("{:.1} us", figure / 1e3),
-        _ => format!("{:.2} ms", figure / 1e6),
-    }
-}
-
 /// Returns the path of a plugin that `make plugins` has built.
 #[must_use]
 pub fn plugin(file: &str) -> std::path::PathBuf {
@@ -136,10 +71,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_measured_figures_and_units_fit_their_size() {
+    fn percentiles_are_measured_figures() {
         let hundred = || (1_u8..=100).map(f64::from).collect();
         assert_eq!([1, 50, 99, 100].map(|percent| percentile(hundred(), percent)), [1.0, 50.0, 99.0, 100.0]);
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
-        assert_eq!([1.94, 5_270.0, 24_600_000.0].map(nanoseconds), ["1.9 ns", "5.3 us", "24.60 ms"]);
     }
 }

@@ -13,8 +13,6 @@ pub struct Memory {
     pub private: u64,
     /// Part of the private memory that was written to.
     pub dirty: u64,
-    /// Private memory, and the share of this process in shared memory.
-    pub pss: u64,
     /// Complete resident memory.
     pub rss: u64,
     /// Memory that is not backed by a file. The kernel can free program code when memory is short, but not
@@ -60,7 +58,7 @@ impl Memory {
         };
         let dirty = kib("Private_Dirty:")?;
         let private = kib("Private_Clean:")? + dirty;
-        Ok(Self { private, dirty, pss: kib("Pss:")?, rss: kib("Rss:")?, anonymous: kib("Anonymous:")? })
+        Ok(Self { private, dirty, rss: kib("Rss:")?, anonymous: kib("Anonymous:")? })
     }
 }
 

@@ -137,7 +137,7 @@ test-servers: debug setup-real
 	$(CARGO) fetch --locked
 	scripts/setup/cross.sh
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
-	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py --test \
+	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: test-elixir-real

@@ -19,11 +19,11 @@ use std::{
     net::{TcpListener, UdpSocket},
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
-    process::{Command, ExitCode, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
-use benches::{Lines, Process, Table, WAIT_MAX, median, ns_each, pause, percentile, wall};
+use benches::{Lines, Process, WAIT_MAX, median, ns_each, pause, percentile, table, wall};
 use serde_json::Value;
 
 /// Number of clusters that each program forms.
@@ -43,25 +43,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 const LOCAL: &str = "x@127.0.0.1";
 const MEMBER: &str = "member@127.0.0.1";
 
-fn main() -> ExitCode {
-    let mut table = Table::new("erlang");
-    if let Err(error) = measure(&mut table) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
-}
-
-fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let lab = Lab::new(scratch.path())?;
-    formation(table, &lab)?;
+    table::header(&table::COMPARISONS);
+    formation(&lab)?;
     let (beam, beam_output) = lab.beam(LOCAL, PRINT_NODEDOWN)?;
-    kills(table, &lab, &beam_output)?;
-    footprint(table, &lab, &beam)
+    kills(&lab, &beam_output)?;
+    footprint(&lab, &beam)
 }
 
 /// Measures the time from the start of three Elixir nodes until each is connected with both others.
-fn formation(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
+fn formation(lab: &Lab) -> Result<(), Box<dyn Error>> {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../elixir/src");
     let compiled = Command::new("sh")
         .args(["-c", "erlc -o \"$0\" *.erl"])
@@ -91,21 +84,19 @@ fn formation(table: &mut Table, lab: &Lab) -> Result<(), Box<dyn Error>> {
             theirs.push(lab.form_cluster(modules, &start_theirs)?);
         }
     }
-    let case = "start of three nodes to a cluster";
+    let case = "From the start of three Elixir nodes to a complete cluster, by gossip";
+    let (ours, theirs) = (median(ours), median(theirs));
     if libcluster.is_some() {
-        table.ratio(case, median(ours), ("libcluster", median(theirs)), Some(1.1));
+        table::compare(case, ours, ("libcluster", theirs), &table::ratio_goal(ours / theirs, 1.1));
     } else {
-        table.note(&format!(
-            "{case}: {:.0} ms; not compared, because LIBCLUSTER_EBIN is not set",
-            median(ours) / 1e6
-        ));
+        table::row(&[case, &table::time(ours), "not measured, because `LIBCLUSTER_EBIN` is not set", "", ""]);
     }
     Ok(())
 }
 
 /// Measures the time from `kill -9` of a member to its `node_down` event, and to the `nodedown` of the BEAM
 /// node.
-fn kills(table: &mut Table, lab: &Lab, beam_output: &Lines) -> Result<(), Box<dyn Error>> {
+fn kills(lab: &Lab, beam_output: &Lines) -> Result<(), Box<dyn Error>> {
     let _host = lab.host()?;
     let events = lab.events()?;
     events.wait("the host attaches", is_event("node_up", LOCAL))?;
@@ -122,34 +113,32 @@ fn kills(table: &mut Table, lab: &Lab, beam_output: &Lines) -> Result<(), Box<dy
         drop(member);
         lab.wait_forgotten(MEMBER)?;
     }
-    let milliseconds = |figures: &[f64], percent| percentile(figures.to_vec(), percent) / 1e6;
-    let spread = [50, 90, 100].map(|percent| milliseconds(&ours, percent));
-    table.note(&format!("kill -9 to node_down, median, p90 and maximum of {KILLS}, ms: {spread:.2?}"));
-    let (ours, theirs) = (median(ours), median(theirs));
-    table.ratio("kill -9 to node_down", ours, ("the BEAM's own nodedown", theirs), None);
-    let reached = ours <= 10e6;
-    table.check(
-        &format!("node_down {:.2} ms after kill -9, at the median (goal ≤ 10 ms)", ours / 1e6),
-        reached,
-    );
+    let [slowest, their_slowest] = [&ours, &theirs].map(|times| percentile(times.clone(), 100));
+    let (ours, theirs, comparison) = (median(ours), median(theirs), "`nodedown` in Erlang");
+    let case = "From `kill -9` of an Erlang node to `node_down` at another node";
+    table::compare(case, ours, (comparison, theirs), &table::goal("≤ 10 ms", ours <= 10e6));
+    table::compare(&format!("The slowest of these {KILLS} times"), slowest, (comparison, their_slowest), "");
     Ok(())
 }
 
 /// Measures the memory and the idle CPU time of the daemon, with one connected member and no subscriber.
-fn footprint(table: &mut Table, lab: &Lab, beam: &Process) -> Result<(), Box<dyn Error>> {
+fn footprint(lab: &Lab, beam: &Process) -> Result<(), Box<dyn Error>> {
     let host = lab.host()?;
     let (_member, _output) = lab.beam(MEMBER, DIAL_LOCAL)?;
     pause(SETTLE);
     let (ours, theirs) = (host.memory()?, beam.memory()?);
-    table.note(&format!("the host's memory, KiB: {ours:?}"));
-    table.note(&format!("the BEAM's memory, KiB: {theirs:?}"));
-    let private = ours.private;
-    table.check(&format!("{private} KiB private memory of the host (goal ≤ 4096 KiB)"), private <= 4_096);
+    for (case, ours, theirs) in [
+        ("Resident memory next to an Erlang node", ours.rss, theirs.rss),
+        ("The part that no other process shares", ours.private, theirs.private),
+        ("The part that is not program code", ours.anonymous, theirs.anonymous),
+    ] {
+        table::row(&[case, &table::size(ours), &format!("that node: {}", table::size(theirs)), "", ""]);
+    }
     let before = (host.cpu()?, beam.cpu()?);
     pause(WATCH);
     let ours = ns_each(host.cpu()?.saturating_sub(before.0), 1);
     let theirs = ns_each(beam.cpu()?.saturating_sub(before.1), 1);
-    table.ratio(&format!("idle CPU in {WATCH:?}"), ours, ("the BEAM", theirs), None);
+    table::compare(&format!("CPU time in {} s at rest", WATCH.as_secs()), ours, ("that node", theirs), "");
     let events = lab.events()?;
     events.wait("the host was attached", is_event("node_up", LOCAL))?;
     events.wait("the member was up", is_event("node_up", MEMBER))?;

@@ -11,12 +11,12 @@ use std::{
     net::UdpSocket,
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
-    process::{Command, ExitCode, Stdio},
+    process::{Command, Stdio},
     thread,
     time::Duration,
 };
 
-use benches::{Memory, Process, Table, WAIT_MAX, pause, percentile, wall};
+use benches::{Memory, Process, WAIT_MAX, median, ns_each, pause, table, wall};
 
 /// Number of members.
 const MEMBERS: usize = 100;
@@ -27,63 +27,53 @@ const SETTLE: Duration = Duration::from_secs(10);
 /// Period in which the idle CPU time is measured.
 const WATCH: Duration = Duration::from_secs(30);
 
-fn main() -> ExitCode {
-    let mut table = Table::new("footprint");
-    if let Err(error) = measure(&mut table) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
-}
-
-fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let setup = Setup::new(scratch.path())?;
     let mut starts = Vec::new();
     for _start in 0..STARTS {
         let (daemon, ready) = setup.start()?;
-        starts.push(ready.as_secs_f64() * 1e3);
+        starts.push(ns_each(ready, 1));
         drop(daemon);
     }
-    let ready = percentile(starts.clone(), 50);
-    table.note(&format!("start times, ms: {starts:.1?}"));
-    table.check(&format!("median start time {ready:.1} ms (goal ≤ 15 ms)"), ready <= 15.0);
+    table::header(&table::FIGURES);
+    table::row(&["Start of the daemon, until its API accepts connections", &table::time(median(starts))]);
 
     let (daemon, _) = setup.start()?;
     setup.send_heartbeats()?;
     pause(SETTLE);
-    let Memory { rss, anonymous, dirty, .. } = daemon.memory()?;
-    table.check(&format!("RSS {rss} KiB with {MEMBERS} members (goal ≤ 6144 KiB)"), rss <= 6_144);
-    table.note(&format!("of this, {dirty} KiB are written to, and {anonymous} KiB are not program code"));
+    let Memory { rss, anonymous, .. } = daemon.memory()?;
+    table::row(&[&format!("Resident memory with {MEMBERS} members, by gossip"), &table::size(rss)]);
+    table::row(&["The part that is not program code", &table::size(anonymous)]);
     let before = daemon.cpu()?;
     pause(WATCH);
     let share = (daemon.cpu()?.saturating_sub(before)).as_secs_f64() / WATCH.as_secs_f64() * 100.0;
-    table.check(&format!("idle CPU {share:.4} % (goal < 0.05 %)"), share < 0.05);
-    let members = setup.members()?;
-    table.check(&format!("{members} members, including the local node"), members == MEMBERS + 1);
+    table::row(&[
+        "Share of a core at rest",
+        &table::goal(&format!("{share:.3} % (goal: under 0.05 %)"), share < 0.05),
+    ]);
+    setup.check_members()?;
     drop(daemon);
-    with_state_directory(table, &setup, rss)
+    with_state_directory(&setup)
 }
 
 /// Measures the memory with a state directory, before and after a restart that restores the members.
-fn with_state_directory(table: &mut Table, setup: &Setup, rss: u64) -> Result<(), Box<dyn Error>> {
+fn with_state_directory(setup: &Setup) -> Result<(), Box<dyn Error>> {
     let text = fs::read_to_string(&setup.config)?;
     fs::write(&setup.config, text.replace("enabled = false", "directory = \"state\""))?;
     let (daemon, _) = setup.start()?;
     setup.send_heartbeats()?;
     pause(SETTLE);
-    let before = daemon.memory()?.rss;
+    table::row(&["Resident memory with a state directory", &table::size(daemon.memory()?.rss)]);
     drop(daemon);
     let (daemon, ready) = setup.start()?;
     pause(SETTLE);
-    let after = daemon.memory()?.rss;
-    table.note(&format!(
-        "RSS with a state directory {before} KiB, without {rss} KiB; after a restart {after} KiB"
-    ));
-    let milliseconds = ready.as_secs_f64() * 1e3;
-    table.note(&format!("start time with restored members {milliseconds:.1} ms"));
-    let members = setup.members()?;
-    table.check(&format!("{members} members are restored from disk"), members == MEMBERS + 1);
-    Ok(())
+    table::row(&[
+        "Resident memory after a restart that restores the members",
+        &table::size(daemon.memory()?.rss),
+    ]);
+    table::row(&["Time of that restart", &table::time(ns_each(ready, 1))]);
+    setup.check_members()
 }
 
 /// Files and addresses of the daemon.
@@ -161,11 +151,16 @@ impl Setup {
         Ok(())
     }
 
-    /// Returns the number of members.
-    fn members(&self) -> Result<usize, Box<dyn Error>> {
+    /// Fails unless the daemon has all members, and the local node.
+    fn check_members(&self) -> Result<(), Box<dyn Error>> {
         let api = format!("unix:{}", self.socket.display());
         let output = Command::new(&self.program).args(["members", "--json", "--api", &api]).output()?;
         let members: serde_json::Value = serde_json::from_slice(&output.stdout)?;
-        Ok(members.get("members").and_then(serde_json::Value::as_array).map_or(0, Vec::len))
+        let count = members.get("members").and_then(serde_json::Value::as_array).map_or(0, Vec::len);
+        if count == MEMBERS + 1 {
+            Ok(())
+        } else {
+            Err(format!("the daemon has {count} of {} members", MEMBERS + 1).into())
+        }
     }
 }

@@ -17,15 +17,13 @@ use std::{
     fs,
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::PathBuf,
-    process::{Command, ExitCode, Stdio},
+    process::{Command, Stdio},
     sync::mpsc,
     thread,
     time::Duration,
 };
 
-use benches::{
-    Lines, Memory, Process, ROUNDS, Table, WAIT_MAX, median, ns_each, pause, percentile, plugin, wall,
-};
+use benches::{Lines, Process, ROUNDS, WAIT_MAX, median, ns_each, pause, percentile, plugin, table, wall};
 use cluster_host::{Config, Host, PluginRegistry};
 use cluster_sdk::{Report, testing::TestOptions, tracing::level_filters::LevelFilter};
 use futures_util::StreamExt as _;
@@ -48,18 +46,12 @@ const MANY: usize = 5_000;
 const CHANGES: usize = 200;
 /// Period in which idle requests are counted. It contains one renewal of the watch.
 const WATCH: Duration = Duration::from_secs(65);
-/// Time between two renewals of the watch.
-const RENEWAL: Duration = Duration::from_secs(60);
-/// Time between two requests of libcluster.
-const POLLING_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two attempts to connect to a starting daemon.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(5);
 
 // Goals.
 const BEHIND_WATCH_NS_MAX: f64 = 2e6;
 const LIST_NS_MAX: f64 = 60e6;
-const MEMORY_KIB_MAX: u64 = 15 * 1_024;
-const PLUGIN_BYTES_MAX: u64 = 8_500_000;
 
 const NAMESPACE: &str = "demo";
 const SERVICE: &str = "app";
@@ -67,38 +59,20 @@ const PLUGIN: &str = "libstrategy_k8s.so";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-fn main() -> ExitCode {
-    let mut table = Table::new("kubernetes");
-    if let Err(error) = measure(&mut table) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
-}
-
-fn measure(table: &mut Table) -> Result<()> {
-    size(table)?;
+fn main() -> Result<()> {
+    table::header(&table::COMPARISONS);
     for pods in [FEW, MANY] {
-        changes(table, pods)?;
+        changes(pods)?;
     }
-    let mean = POLLING_INTERVAL / 2;
-    table.note(&format!(
-        "from a change to the event with libcluster, which polls every {POLLING_INTERVAL:?}: {mean:?} on average \
-         (calculated)"
-    ));
-    first_list(table)?;
-    idle(table)
-}
-
-fn size(table: &mut Table) -> Result<()> {
-    let bytes = fs::metadata(plugin(PLUGIN)).map_err(|error| no_plugin(&error))?.len();
-    table
-        .check(&format!("{PLUGIN} has {bytes} bytes (goal ≤ {PLUGIN_BYTES_MAX})"), bytes <= PLUGIN_BYTES_MAX);
-    Ok(())
+    first_list()?;
+    table::header(&table::FIGURES);
+    table::row(&["Size of the plugin", &table::size(fs::metadata(plugin(PLUGIN))?.len() / 1_024)]);
+    idle()
 }
 
 /// Measures the time from a change at the server until a subscriber of `cluster-host` has the event. The
 /// comparison is the time until a plain watch has the changed object.
-fn changes(table: &mut Table, pods: usize) -> Result<()> {
+fn changes(pods: usize) -> Result<()> {
     let lab = Lab::new(pods)?;
     let _host = lab.host(Topology::Kubernetes)?;
     let events = lab.events()?;
@@ -120,24 +94,28 @@ fn changes(table: &mut Table, pods: usize) -> Result<()> {
         ours.push(nanoseconds_between(begin, reported));
         theirs.push(nanoseconds_between(begin, watched));
     }
-    let case = format!("from a change to the event, {pods} pods");
-    for (program, figures) in [("cluster-host", &ours), ("plain watch", &theirs)] {
-        let spread = [50, 90, 100].map(|percent| percentile(figures.clone(), percent) / 1e6);
-        table.note(&format!("{case}, {program}, median, p90 and maximum of {CHANGES}, ms: {spread:.2?}"));
-    }
-    let (ours, theirs) = (median(ours), median(theirs));
-    table.ratio(&case, ours, ("plain watch", theirs), None);
-    let behind = (ours - theirs) / 1e6;
-    table.check(
-        &format!("{case}: {behind:.2} ms after the plain watch (goal ≤ {} ms)", BEHIND_WATCH_NS_MAX / 1e6),
-        ours <= theirs + BEHIND_WATCH_NS_MAX,
+    let [slowest, their_slowest] = [&ours, &theirs].map(|times| percentile(times.clone(), 100));
+    let (ours, theirs, comparison) = (median(ours), median(theirs), "a plain watch");
+    let case = format!("From a change at the API to the event, {pods} pods");
+    let goal = format!("≤ {} more", table::time(BEHIND_WATCH_NS_MAX));
+    table::compare(
+        &case,
+        ours,
+        (comparison, theirs),
+        &table::goal(&goal, ours <= theirs + BEHIND_WATCH_NS_MAX),
+    );
+    table::compare(
+        &format!("The slowest of these {CHANGES} times"),
+        slowest,
+        (comparison, their_slowest),
+        "",
     );
     Ok(())
 }
 
 /// Measures the time from the request for the list of pods until the strategy reports them. The comparison is
 /// the time in which `kube` connects and reads the same list.
-fn first_list(table: &mut Table) -> Result<()> {
+fn first_list() -> Result<()> {
     let lab = Lab::new(MANY)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut ups, mut ours, mut theirs) = (Vec::new(), Vec::new(), Vec::new());
@@ -146,23 +124,20 @@ fn first_list(table: &mut Table) -> Result<()> {
         ours.push(lab.first_view()?);
         theirs.push(runtime.block_on(lab.first_list())?);
     }
-    let milliseconds = |figures: &[f64]| figures.iter().map(|figure| figure / 1e6).collect::<Vec<_>>();
-    table.note(&format!(
-        "from the start of a host until {MANY} pods are up at a subscriber, with {} events, ms: {:.1?}",
-        2 * MANY,
-        milliseconds(&ups)
-    ));
-    let case = format!("from the request for the list of {MANY} pods to the report");
-    table.note(&format!("{case}, ms: {:.1?}", milliseconds(&ours)));
-    let (ours, theirs) = (median(ours), median(theirs));
-    table.ratio(&case, ours, ("connecting and listing with kube", theirs), None);
-    table
-        .check(&format!("{case} {:.1} ms (goal < {} ms)", ours / 1e6, LIST_NS_MAX / 1e6), ours < LIST_NS_MAX);
+    let (ours, theirs) = (median(ours), ("a plain list", median(theirs)));
+    let goal = table::goal(&format!("≤ {}", table::time(LIST_NS_MAX)), ours <= LIST_NS_MAX);
+    table::compare(
+        &format!("First list of {MANY} pods, until the strategy reports them"),
+        ours,
+        theirs,
+        &goal,
+    );
+    table::compare("From the start until all of them are `up` at a subscriber", median(ups), theirs, "");
     Ok(())
 }
 
 /// Measures the memory and the number of requests to the server, while no pod changes.
-fn idle(table: &mut Table) -> Result<()> {
+fn idle() -> Result<()> {
     let (few, many) = (Lab::new(FEW)?, Lab::new(MANY)?);
     // This daemon needs its own configuration file, because daemons reload a changed file.
     let empty = Lab::new(FEW)?;
@@ -177,24 +152,13 @@ fn idle(table: &mut Table) -> Result<()> {
         let pods = lab.pods;
         let requests = lab.server.requests();
         let renewals = requests.iter().filter(|request| request.is_watch()).count();
-        let others = requests.len() - renewals;
-        table.check(
-            &format!(
-                "{renewals} renewals of the watch and {others} other requests in {WATCH:?} with {pods} pods (goal: \
-                 one renewal every {RENEWAL:?}, no other requests)"
-            ),
-            (renewals, others) == (1, 0),
-        );
-        let (with, without) = (host.memory()?, without_topology.memory()?);
-        table.note(&format!("memory with {pods} pods, KiB: {with:?}, without a topology {without:?}"));
-        let added = |of: fn(&Memory) -> u64| of(&with).saturating_sub(of(&without));
-        let (rss, private) = (added(|memory| memory.rss), added(|memory| memory.private));
-        let line = format!("the strategy with {pods} pods adds {rss} KiB RSS, {private} KiB private memory");
-        if pods == MANY {
-            table.check(&format!("{line} (goal ≤ {MEMORY_KIB_MAX} KiB RSS)"), rss <= MEMORY_KIB_MAX);
-        } else {
-            table.note(&line);
-        }
+        let result = format!("{} (goal: only one renewal of the watch)", requests.len());
+        table::row(&[
+            &format!("Requests in {} s at rest, {pods} pods", WATCH.as_secs()),
+            &table::goal(&result, requests.len() == 1 && renewals == 1),
+        ]);
+        let added = host.memory()?.rss.saturating_sub(without_topology.memory()?.rss);
+        table::row(&[&format!("Resident memory that the strategy adds, {pods} pods"), &table::size(added)]);
         lab.events()?.wait("the events of all pods", count_down(pods, is_event("node_up")))?;
     }
     Ok(())

@@ -7,11 +7,10 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    process::ExitCode,
     time::Duration,
 };
 
-use benches::{Memory, Table, WAIT_MAX, pause, percentile, wall};
+use benches::{Memory, WAIT_MAX, median, ns_each, pause, table, wall};
 use cluster_host::{Config, Host, PluginRegistry};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.
 use plugin_faulty as _;
@@ -19,15 +18,7 @@ use plugin_faulty as _;
 /// Number of starts from which the median start time is taken.
 const STARTS: usize = 21;
 
-fn main() -> ExitCode {
-    let mut table = Table::new("plugin_process");
-    if let Err(error) = measure(&mut table) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
-}
-
-fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let setup = Setup::new(scratch.path())?;
     let fixed = "strategy = \"fixed\"\nconfig = { nodes = [\"a@127.0.0.1\"] }";
@@ -36,17 +27,17 @@ fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
         let begin = wall();
         let running = setup.start(fixed)?;
         running.wait("the first result", |running| !running.host.members().members.is_empty())?;
-        starts.push(wall().saturating_sub(begin).as_secs_f64() * 1e3);
+        starts.push(ns_each(wall().saturating_sub(begin), 1));
     }
-    let median = percentile(starts.clone(), 50);
-    table.note(&format!("times until the first result, ms: {starts:.1?}"));
-    table.check(&format!("median time until the first result {median:.1} ms (goal ≤ 12 ms)"), median <= 12.0);
+    table::header(&table::FIGURES);
+    table::row(&["Start of a plugin process, until its first result", &table::time(median(starts))]);
 
     let running = setup.start(fixed)?;
     running.wait("the first result", |running| !running.host.members().members.is_empty())?;
     pause(Duration::from_secs(1));
     let Memory { dirty, rss, .. } = Memory::of(child()?)?;
-    table.check(&format!("Private_Dirty {dirty} KiB, of RSS {rss} KiB (goal ≤ 1024 KiB)"), dirty <= 1_024);
+    table::row(&["Resident memory of that process", &table::size(rss)]);
+    table::row(&["The part that the process has written to", &table::size(dirty)]);
     Ok(())
 }
 

@@ -1,5 +1,5 @@
 //! Measures what 100, 1,000 and 10,000 members cost one daemon, by strategy and connector, with default
-//! options.
+//! options. The members have no daemons, so the failure detector is off.
 //!
 //! The comparison is the first case: a fixed list without connections.
 
@@ -7,12 +7,12 @@ use std::{
     error::Error,
     fs,
     net::TcpListener,
-    process::{Command, ExitCode, Stdio},
+    process::{Command, Stdio},
     thread,
     time::Duration,
 };
 
-use benches::{Process, Table, WAIT_MAX, pause, wall};
+use benches::{Process, WAIT_MAX, ns_each, pause, table, wall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 use test_apiserver::{ApiServer, Served, ServiceAccount, objects::slices_of};
@@ -30,15 +30,19 @@ struct Daemon {
     _directory: TempDir,
 }
 
-fn main() -> ExitCode {
-    let mut table = Table::new("scale");
-    if let Err(error) = [100, 1_000, 10_000].into_iter().try_for_each(|members| measure(&table, members)) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
+fn main() -> Result<()> {
+    table::header(&[
+        "Members",
+        "Strategy",
+        "Connector",
+        "Until all are `up`",
+        "Resident memory",
+        "Share of a core at rest",
+    ]);
+    [100, 1_000, 10_000].into_iter().try_for_each(measure)
 }
 
-fn measure(table: &Table, members: usize) -> Result<()> {
+fn measure(members: usize) -> Result<()> {
     let names: Vec<_> = (0..members).map(|number| format!("n{number}@127.0.0.1")).collect();
     let (list, file) = (format!("{names:?}"), tempfile::NamedTempFile::new()?);
     fs::write(&file, &list)?;
@@ -57,29 +61,33 @@ fn measure(table: &Table, members: usize) -> Result<()> {
         account.path()
     );
     let tcp = format!("{{ tcp = {{ port = {}, hold = true }} }}", accept_connections()?);
+    let none = ("none", "'none'");
     let cases = [
-        ("epmd", &fixed, "'none'"),
-        ("file", &format!("path = {:?}", file.path()), "'none'"),
-        ("exec", &format!("command = ['cat', {:?}]", file.path()), "'none'"),
-        ("http", &format!("url = {:?}", http.url("/")), "'none'"),
-        ("kubernetes", &kubernetes, "'none'"),
-        ("epmd", &fixed, &tcp),
-        ("epmd", &fixed, "{ exec = { connect = ['true'] } }"),
+        ("epmd", &fixed, none),
+        ("file", &format!("path = {:?}", file.path()), none),
+        ("exec", &format!("command = ['cat', {:?}]", file.path()), none),
+        ("http", &format!("url = {:?}", http.url("/")), none),
+        ("kubernetes", &kubernetes, none),
+        ("epmd", &fixed, ("`tcp`", tcp.as_str())),
+        ("epmd", &fixed, ("`exec`", "{ exec = { connect = ['true'] } }")),
     ];
     let mut daemons = Vec::new();
-    for (strategy, config, connect) in cases {
+    for (strategy, config, (_, connect)) in cases {
         let topology = format!("strategy = '{strategy}'\nconfig = {{ {config} }}\nconnect = {connect}");
         daemons.push(start(&topology, members)?);
     }
     let before: Vec<_> = daemons.iter().map(|daemon| daemon.process.cpu()).collect::<Result<_>>()?;
     pause(WATCH);
-    for (((strategy, _, connect), daemon), before) in cases.iter().zip(&daemons).zip(before) {
+    for (((strategy, _, (connector, _)), daemon), before) in cases.iter().zip(&daemons).zip(before) {
         let percent = daemon.process.cpu()?.saturating_sub(before).div_duration_f64(WATCH) * 100.0;
-        table.note(&format!(
-            "{members} members, {strategy}, connect = {connect}: up after {:.1?}, {} MiB, idle CPU {percent:.3} %",
-            daemon.up_after,
-            daemon.process.memory()?.rss / 1_024
-        ));
+        table::row(&[
+            &members.to_string(),
+            &format!("`{strategy}`"),
+            connector,
+            &table::time(ns_each(daemon.up_after, 1)),
+            &table::size(daemon.process.memory()?.rss),
+            &format!("{percent:.2} %"),
+        ]);
     }
     Ok(())
 }

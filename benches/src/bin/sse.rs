@@ -14,13 +14,12 @@ use std::{
         unix::net::{UnixListener, UnixStream},
     },
     path::Path,
-    process::ExitCode,
     sync::{Arc, mpsc},
     thread,
     time::{Duration, SystemTime},
 };
 
-use benches::{Memory, ROUNDS, Table, WAIT_MAX, median, ns_each, percentile, wall};
+use benches::{Memory, ROUNDS, WAIT_MAX, median, ns_each, percentile, table, wall};
 use cluster_core::{
     ConnectionState, Epoch, Event, EventKind, EventLog, Explanation, LogOptions, Member, MemberState,
     MemberTopology, NodeName, Snapshot,
@@ -49,24 +48,17 @@ const EVENTS: usize = 100;
 const LAST: &[u8] = b"\n\n\r\n";
 /// Limit of open files that this program needs.
 const OPEN_FILES: u64 = 8_192;
-/// Maximum memory for a client that never reads.
-const STALLED_KIB_MAX: u64 = 64;
+/// Maximum ratio to the comparison.
+const RATIO_MAX: f64 = 3.0;
 /// Maximum factor by which clients that never read may delay the others.
 const DELAY_FACTOR: f64 = 1.25;
 
-fn main() -> ExitCode {
-    let mut table = Table::new("sse");
-    if let Err(error) = measure(&mut table) {
-        table.check(&error.to_string(), false);
-    }
-    table.exit()
-}
-
-fn measure(table: &mut Table) -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: Some(OPEN_FILES), maximum: limit.maximum })?;
+    table::header(&table::COMPARISONS);
     for kind in [Kind::Unix, Kind::Tcp] {
-        fan_out(table, kind)?;
+        fan_out(kind)?;
     }
     Ok(())
 }
@@ -101,7 +93,7 @@ struct Readers {
     buffer: Vec<u8>,
 }
 
-fn fan_out(table: &mut Table, kind: Kind) -> Result<(), Box<dyn Error>> {
+fn fan_out(kind: Kind) -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let host = Host::start(&kind.address(scratch.path()))?;
     let mut ours = Readers::new(host.subscribe(CLIENTS)?)?;
@@ -124,7 +116,12 @@ fn fan_out(table: &mut Table, kind: Kind) -> Result<(), Box<dyn Error>> {
     };
     let [without, thread] = rounds(&mut ours, &mut theirs)?;
     let ratio_without = without / thread;
-    table.ratio(&format!("{kind:?}, {CLIENTS} clients, p99"), without, ("one thread", thread), Some(3.0));
+    let socket = match kind {
+        Kind::Unix => "a Unix socket",
+        Kind::Tcp => "TCP",
+    };
+    let case = format!("Event to {CLIENTS} HTTP clients over {socket}, 99th percentile");
+    table::compare(&case, without, ("one thread", thread), &table::ratio_goal(ratio_without, RATIO_MAX));
 
     let before = Memory::of(std::process::id())?.rss;
     let stalled = host.subscribe(STALLED)?;
@@ -133,23 +130,20 @@ fn fan_out(table: &mut Table, kind: Kind) -> Result<(), Box<dyn Error>> {
     }
     let each = Memory::of(std::process::id())?.rss.saturating_sub(before) / (STALLED as u64);
     let [with, thread] = rounds(&mut ours, &mut theirs)?;
-    table.ratio(
-        &format!("{kind:?}, {CLIENTS} clients, p99, with {STALLED} more clients that never read"),
-        with,
-        ("one thread", thread),
-        Some(3.0),
-    );
+    let case = format!("The same with {STALLED} more clients that never read");
+    table::compare(&case, with, ("one thread", thread), &table::ratio_goal(with / thread, RATIO_MAX));
     // The ratios to the comparison are used, because the load of the machine can differ between the two
     // measurements.
     let factor = with / thread / ratio_without;
-    table.check(
-        &format!("   {factor:.3} times as long as without these clients (goal ≤ {DELAY_FACTOR})"),
-        factor <= DELAY_FACTOR,
-    );
-    table.check(
-        &format!("   {each} KiB for each client that never reads (goal ≤ {STALLED_KIB_MAX})"),
-        each <= STALLED_KIB_MAX,
-    );
+    let goal = table::ratio_goal(factor, DELAY_FACTOR);
+    table::row(&[
+        "That ratio, divided by the ratio without these clients",
+        "",
+        "",
+        &format!("{factor:.2}"),
+        &goal,
+    ]);
+    table::row(&["Memory for each client that never reads", &format!("{each} KiB"), "", "", ""]);
     drop(stalled);
     Ok(())
 }

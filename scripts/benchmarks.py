@@ -1,0 +1,86 @@
+#!/usr/bin/env -S python3 -B
+"""Runs the benchmarks that `make bench` has built, one at a time, and writes docs/reference/benchmarks.md.
+
+The page changes only if all benchmarks have run, so it never mixes two runs. The tables are also in target/bench/.
+With names of benchmarks as arguments, only these run. The exit code is 1 if a benchmark fails or misses a goal.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from generated import fill, output, versions
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
+RESULTS = TARGET / "bench"
+PAGE = Path("docs/reference/benchmarks.md")
+PYTHON = [sys.executable, "-B"]
+PROGRAM = ["--program", TARGET / "release/cluster-host"]
+TONIC = ["--tonic", TARGET / "tonic/debug/tonic-example"]
+DETECTOR_RUNS = [
+    "--nodes 50 --setups gossip list serf --steps timing accuracy join cases beam",
+    "--nodes 100 --setups gossip seed serf --steps rest changes",
+    # During faults, three clusters of this size would overload two cores.
+    "--nodes 100 --setups gossip serf --steps tags drain kill hole deaf stop split",
+]
+# The commands of each benchmark. The last command prints the tables.
+BENCHMARKS = {
+    **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
+    "proxies": [[*PYTHON, "benches/failure_detection/proxies.py", *PROGRAM]],
+    "fixed_servers": [[*PYTHON, "benches/failure_detection/fixed_servers.py", *PROGRAM, *TONIC]],
+    "detector": [[*PYTHON, "benches/failure_detection", *options.split()] for options in DETECTOR_RUNS],
+}
+
+
+def main():
+    os.chdir(Path(__file__).resolve().parent.parent)
+    names = sys.argv[1:] or BENCHMARKS
+    if unknown := set(names) - set(BENCHMARKS):
+        return f"error: there is no benchmark {min(unknown)}; use: {' '.join(BENCHMARKS)}"
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    if "detector" in names:
+        # Otherwise, a small ARP table or a missing tool would end the run after a quarter of an hour.
+        if any(subprocess.run([*command, "--check"]).returncode for command in BENCHMARKS["detector"]):
+            return 1
+        (RESULTS / "failure-detection.jsonl").unlink(missing_ok=True)
+    is_complete = set(names) == set(BENCHMARKS)
+    sections = {"conditions": conditions()} if is_complete else {}
+    sections |= {name: run(name) for name in names}
+    if failed := [name for name in names if sections[name] is None]:
+        return f"error: these benchmarks failed, so {PAGE} is unchanged: {' '.join(failed)}"
+    if is_complete:
+        fill(PAGE, sections)
+        shutil.copy(RESULTS / "failure-detection.svg", "docs/images")
+    missed = [name for name in names if "**MISSED**" in sections[name]]
+    return f"goals missed in: {' '.join(missed)}" if missed else 0
+
+
+def run(name):
+    """Returns the tables of a benchmark, or None if it failed."""
+    print(f"\n## {name}\n", flush=True)
+    processes = [subprocess.run(command, stdout=subprocess.PIPE, text=True) for command in BENCHMARKS[name]]
+    tables = processes[-1].stdout.strip()
+    print(tables, flush=True)
+    (RESULTS / f"{name}.md").write_text(tables + "\n")
+    return None if any(process.returncode for process in processes) else tables
+
+
+def conditions():
+    commands = {
+        # The package of Serf 0.9.4 contains a program that prints 0.8.2.
+        "Serf": ["sh", "-c", "dpkg-query --show serf || serf version"],
+        "Consul": ["consul", "version"],
+        "HAProxy": ["haproxy", "-v"],
+        "Elixir": ["elixir", "--short-version"],
+        "OTP": ["erl", "-noshell", "-eval", "io:put_chars(erlang:system_info(otp_release)), halt()."],
+    }
+    programs = [name + " " + re.search(r"[\d.]+", output(*command))[0] for name, command in commands.items()]
+    processor = re.search(r"Model name:\s*(.*)", output("env", "LC_ALL=C", "lscpu"))[1]
+    return f"{versions()}\nProcessor: {processor}. Other programs: {', '.join(programs)}."
+
+
+if __name__ == "__main__":
+    sys.exit(main())
