@@ -88,6 +88,9 @@ pub struct SavedEvidence {
 pub struct Origins {
     /// Addresses in each list that does not have all addresses of the member.
     pub listed_addresses: BTreeMap<TopologyName, Vec<String>>,
+    /// Addresses in the heartbeats of each topology that has heartbeats in place of a list.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "BTreeMap::is_empty"))]
+    pub heartbeat_addresses: BTreeMap<TopologyName, Vec<String>>,
     /// Addresses that the node announces.
     pub own_addresses: Vec<String>,
     /// Keys of the attributes that no list has.

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
 use crate::{
     connections::{ConnectorId, Recovery},
     health::Health,
+    member::MemberTopology,
     name::{NodeName, TopologyName},
     node::{Node, Readiness},
     queue::Queue,
@@ -286,13 +287,13 @@ impl Topology {
     }
 
     /// Adds a node from before the restart of the daemon.
-    pub(crate) fn restore(&mut self, node: Node, since: SystemTime, is_silent: bool, now: Now) {
+    pub(crate) fn restore(&mut self, node: Node, is_heartbeat: bool, saved: &MemberTopology, now: Now) {
         let name = node.name().clone();
-        let absence = if is_silent { Absence::Silent } else { Absence::Restored };
+        let absence = if saved.silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
-        let reported = ReportedNode::new(node, self.spec.has_heartbeats, Parts::MAX, now);
-        let dead_at = is_silent.then_some(now.instant);
-        self.nodes.insert(name.clone(), ReportedNode { since, dead_at, status, ..reported });
+        let reported = ReportedNode::new(node.with_readiness(saved.readiness), is_heartbeat, Parts::MAX, now);
+        let dead_at = saved.silent.then_some(now.instant);
+        self.nodes.insert(name.clone(), ReportedNode { since: saved.since, dead_at, status, ..reported });
         self.unconfirmed.insert(name);
         self.has_answered = true;
     }

@@ -119,7 +119,11 @@ impl Membership {
             record.map(|it| Arc::clone(&it.unreachable_hosts)).unwrap_or_default();
         let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat());
         let lists = lists.map(|(topology, reported)| (&topology.spec().name, reported.node()));
-        member.evidence.origins = origins::save(&member, lists, description);
+        let heartbeats = self.reports(name).filter(|(_, reported)| reported.is_heartbeat());
+        let heartbeats = heartbeats.map(|(topology, reported)| {
+            (topology.spec().name.clone(), self.addresses(reported).map(str::to_owned).collect())
+        });
+        member.evidence.origins = origins::save(&member, lists, heartbeats, description);
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
             // The connection decides, so the readiness must cause no event.
             member.evidence.readiness = Readiness::Ready;

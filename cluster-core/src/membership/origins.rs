@@ -4,15 +4,18 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    discovery::TopologySpec,
     member::{Member, Origins},
     name::TopologyName,
     node::Node,
 };
 
-/// Returns the origins for a member with these reports of lists. Returns `None` if it has only one origin.
+/// Returns the origins for a member with these reports of lists, and these addresses in heartbeats. Returns `None` if
+/// it has only one origin.
 pub(super) fn save<'a>(
     member: &Member,
     lists: impl Iterator<Item = (&'a TopologyName, &'a Node)> + Clone,
+    heartbeats: impl Iterator<Item = (TopologyName, Vec<String>)>,
     description: Option<&Node>,
 ) -> Option<Arc<Origins>> {
     lists.clone().next()?;
@@ -23,17 +26,26 @@ pub(super) fn save<'a>(
     let partial = lists.filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
     let origins = Origins {
         listed_addresses: BTreeMap::from_iter(partial.map(|(name, node)| (name.clone(), addresses(node)))),
+        heartbeat_addresses: heartbeats.collect(),
         own_addresses: description.map(addresses).unwrap_or_default(),
         own_attributes,
     };
     (origins != Origins::default()).then(|| Arc::new(origins))
 }
 
-/// Returns a saved member as the list of a topology has reported it.
-pub(super) fn listed(member: &Member, topology: &TopologyName) -> Node {
-    let origins = member.evidence.origins.clone().unwrap_or_default();
-    let addresses = origins.listed_addresses.get(topology).map_or(&*member.addresses, Vec::as_slice);
-    node(member, addresses, |key| !origins.own_attributes.iter().any(|own| own == key))
+/// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
+///
+/// The topology may have another strategy now. So its configuration decides only if the member has one origin.
+pub(super) fn reported(member: &Member, topology: &TopologySpec) -> (Node, bool) {
+    let Some(origins) = &member.evidence.origins else {
+        return (node(member, &member.addresses, |_| true), topology.has_heartbeats);
+    };
+    let is_own = |key: &str| origins.own_attributes.iter().any(|own| own == key);
+    if let Some(addresses) = origins.heartbeat_addresses.get(&topology.name) {
+        return (node(member, addresses, is_own), true);
+    }
+    let addresses = origins.listed_addresses.get(&topology.name).map_or(&*member.addresses, Vec::as_slice);
+    (node(member, addresses, |key| !is_own(key)), false)
 }
 
 /// Returns a saved member as it has described itself. `is_listed` is whether only lists report it.

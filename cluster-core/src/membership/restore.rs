@@ -56,13 +56,9 @@ impl Membership {
         let mut is_listed = true;
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-            let node = if topology.spec().has_heartbeats {
-                is_listed = false;
-                origins::described(member, false)
-            } else {
-                origins::listed(member, &report.name)
-            };
-            topology.restore(node.with_readiness(report.readiness), report.since, report.silent, now);
+            let (node, is_heartbeat) = origins::reported(member, topology.spec());
+            is_listed &= !is_heartbeat;
+            topology.restore(node, is_heartbeat, report, now);
             if let Some(connector) = topology.spec().connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
             }

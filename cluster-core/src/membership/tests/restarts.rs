@@ -4,7 +4,8 @@ use proptest::prelude::*;
 
 use super::{
     scenario::{Connect, Scenario},
-    script::name,
+    script::{Op, name, topology},
+    world::World,
 };
 use crate::Liveness;
 
@@ -53,6 +54,31 @@ proptest! {
                 }
             }
             prop_assert_eq!(targets(&daemons[0]), targets(&daemons[1]));
+        }
+    }
+}
+
+/// Each of three topologies has a list or heartbeats, before the restart and after it.
+#[test]
+fn a_restart_with_other_strategies_keeps_the_addresses_and_attributes() {
+    let reports = [("t", "a/1:x~eu"), ("u", "a/1:y"), ("v", "a/1:z:x")];
+    for kinds in 0..64_u8 {
+        let has_heartbeats = |bit: usize| kinds & (1 << bit) != 0;
+        let mut world = World::new();
+        for (index, (name, node)) in reports.into_iter().enumerate() {
+            world.run(&topology(name, None));
+            world.run(&Op::Heartbeats(name, has_heartbeats(index)));
+            world.run(&Op::Partial(name, node.into(), None));
+            world.run(&Op::Heartbeats(name, has_heartbeats(index + reports.len())));
+        }
+        let before = world.membership.members[&name("a")].clone();
+        assert_eq!((before.addresses.len(), before.attributes.iter().count()), (3, 1));
+        // The second restart reads the state that the first one has saved.
+        for _ in 0..2 {
+            world.run(&Op::Restart(&[]));
+            let after = &world.membership.members[&name("a")];
+            assert_eq!(after.addresses, before.addresses, "{}", world.output);
+            assert_eq!(after.attributes, before.attributes, "{}", world.output);
         }
     }
 }
