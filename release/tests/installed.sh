@@ -197,6 +197,17 @@ equal state "$(property ActiveState)" active
 [[ $(property MainPID) != "$pid" ]] || fail "the old process still runs"
 [[ ! -e /proc/$second ]] || fail "the old process of the second service still runs"
 
+step "rollback: services that failed with the other version run again"
+rm /usr/bin/cluster-host
+printf '#!/bin/sh\nexit 2\n' | install /dev/stdin /usr/bin/cluster-host
+for unit in cluster-host cluster-host@api; do
+    if systemctl restart "$unit"; then fail "$unit starts with a program that fails"; fi
+done
+dpkg --install "$deb"
+for unit in cluster-host cluster-host@api; do
+    equal "state of $unit" "$(systemctl is-active "$unit")" active
+done
+
 step "remove and purge: no file stays"
 dpkg --remove cluster-host
 if systemctl is-active --quiet cluster-host cluster-host@api; then fail "a service still runs"; fi
