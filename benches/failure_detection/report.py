@@ -37,11 +37,14 @@ ROWS = [
     Row("Join with seeds, after {replacements} replacements", "join", "seconds", " s", ratio_max=1),
     Row("New attribute, until all nodes report it", "tags", "seconds", " s", ratio_max=0.5, size=50),
     Row("Draining, compared with `serf tags`", "drain", "seconds", " s", ratio_max=0.5, size=50, serf_step="tags"),
+    Row("{restarts} restarts: duration", "roll", "seconds", " s"),
     Row("{restarts} restarts: packets sent per node", "roll", "sent", ratio_max=1, size=100),
     Row("{restarts} restarts: CPU time per node", "roll", "cpu_ms", " ms", ratio_max=0.5, size=100),
     Row("A third is cut off, until all others report it", "zone", "seconds", " s", ratio_max=0.2, size=100),
     Row("A third is cut off: packets sent per node", "zone", "sent", ratio_max=3, size=100),
     Row("All start together, until the cluster is complete", "cold", "seconds", " s", ratio_max=1, size=100),
+    Row("All start together: packets sent per node", "cold", "sent"),
+    Row("All start together: CPU time per node", "cold", "cpu_ms", " ms"),
     Row("Sent packets per node and second", "rest", "sent", value_max=5),
     Row("All received packets per node and second", "rest", "received", ratio_max=2, setups=GOSSIP),
     Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=0.7),
@@ -109,7 +112,7 @@ def cases_table(results):
             lines.append([case.label, setup, case_cell(ours), case_cell(theirs), comparison])
     if is_compared:
         count = f"{len(worse_cases)} {MISSED}" if worse_cases else "0"
-        lines.append(["Cases with a worse result than Serf's (goal: 0)", "", "", "", count])
+        lines.append(["Cases with a worse result than Serf's, without known limits (goal: 0)", "", "", "", count])
     return table(["Case: false `down` / missing pairs / report of a death", "Set-up", "Result", "Serf", "Worse"], lines)
 
 
