@@ -32,8 +32,8 @@ soak: debug setup-test-all ## Run random tests with a new seed and many cases, l
 	@echo "PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
 	$(RUST_TESTS)
 	$(RUST_TESTS) --ignored random:: --skip sim_
-	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random:: soak_
 	$(MAKE) soak-loads test-elixir
+	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random:: soak_
 
 .PHONY: soak-loads
 soak-loads: RUST_TEST_THREADS = 1

@@ -567,7 +567,7 @@ fn sim_large_time_and_traffic_do_not_grow_with_a_thousand_nodes() {
     check_time_and_traffic(&[100, 1_000]);
 }
 
-/// This test needs 8 GiB of memory.
+/// This test needs 10 GiB of memory, and more than 100 minutes.
 #[test]
 #[ignore = "make soak"]
 fn sim_large_soak_time_and_traffic_do_not_grow_with_five_thousand_nodes() {
