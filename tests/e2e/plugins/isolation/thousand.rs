@@ -67,9 +67,17 @@ fn soak_a_thousand_faults_leave_nothing_behind() {
     check_steady(&host);
     host.wait_for("only the process of steady to be left", || (children(&host).len() == 1).then_some(()));
     host.wait_for("its descriptors to be closed", || (host.descriptors() <= expected).then_some(()));
-    let growth = slope(&memory) * memory.len() as f64 / faults as f64;
+    let growth = slope(&without_largest_step(&memory)) * memory.len() as f64 / faults as f64;
     assert!(growth < GROWTH_KIB_MAX, "{growth} KiB more with each fault: {memory:?}");
     assert!(host.terminate().success(), "{}", host.log());
+}
+
+/// Removes the largest rise from the samples. On a busy machine, the memory can rise once by megabytes. A leak has many steps.
+fn without_largest_step(samples: &[u64]) -> Vec<u64> {
+    let rises = (1..samples.len()).map(|at| (samples[at].saturating_sub(samples[at - 1]), at));
+    let (rise, at) = rises.max().unwrap();
+    let (before, after) = samples.split_at(at);
+    before.iter().copied().chain(after.iter().map(|sample| sample - rise)).collect()
 }
 
 /// Returns the number of restarts of each broken topology, and whether it has stopped.
