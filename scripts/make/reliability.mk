@@ -3,7 +3,7 @@
 .PHONY: sim
 sim: export PROPTEST_CASES ?= 500
 sim: ## Simulate large clusters, and 500 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output --skip soak_
+	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
 
 .PHONY: sim-small
 sim-small: export PROPTEST_CASES ?= 150
@@ -33,9 +33,9 @@ soak: debug setup-test-all ## Run random tests with a new seed and many cases, l
 	$(RUST_TESTS)
 	$(RUST_TESTS) --ignored random:: --skip sim_
 	$(MAKE) soak-loads test-elixir
-	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random:: soak_
+	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random::
 
 .PHONY: soak-loads
 soak-loads: RUST_TEST_THREADS = 1
 soak-loads:
-	$(WITH) namespaces erlang ip nft -- $(RUST_TESTS) --ignored soak_ --skip sim_
+	$(WITH) namespaces erlang ip nft -- $(RUST_TESTS) --ignored soak_

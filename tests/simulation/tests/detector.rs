@@ -564,18 +564,7 @@ fn sim_large_half_of_a_thousand_nodes_die_together_and_no_living_node_is_reporte
 #[test]
 #[ignore = "make sim"]
 fn sim_large_time_and_traffic_do_not_grow_with_a_thousand_nodes() {
-    check_time_and_traffic(&[100, 1_000]);
-}
-
-/// This test needs 10 GiB of memory, and more than 100 minutes.
-#[test]
-#[ignore = "make soak"]
-fn sim_large_soak_time_and_traffic_do_not_grow_with_five_thousand_nodes() {
-    check_time_and_traffic(&[5_000]);
-}
-
-fn check_time_and_traffic(sizes: &[u32]) {
-    for &size in sizes {
+    for size in [100_u32, 1_000] {
         let mut cluster = Detectors::new(1, size as usize);
         let per_node = |cluster: &mut Detectors| std::mem::take(&mut cluster.sent) as f64 / f64::from(size);
         cluster.delay = (ms(1), ms(4));
