@@ -9,13 +9,11 @@ use std::{
         unix::net::SocketAddr,
     },
     path::PathBuf,
-    time::{Duration, SystemTime},
+    process::Command,
+    time::Duration,
 };
 
-use rustix::{
-    process::{Resource, Rlimit, getrlimit, setrlimit},
-    time::{ClockId, clock_gettime},
-};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
 /// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this
@@ -41,17 +39,20 @@ pub(crate) fn raise_files_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
 }
 
-/// Whether a time of the wall clock is after the start of the machine. The sandbox of the service hides the
-/// identifier of the boot.
-pub(crate) fn is_of_this_boot(at: SystemTime, now: SystemTime) -> bool {
-    // Both clocks count the time in which the machine sleeps.
-    #[cfg(target_os = "linux")]
-    let clock = ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    let clock = ClockId::Monotonic;
-    let uptime = Duration::try_from(clock_gettime(clock)).unwrap_or(Duration::MAX);
-    // A time in the future is of an earlier boot, if a machine without a battery has lost its clock.
-    now.duration_since(at).unwrap_or_else(|future| future.duration()) <= uptime
+/// Returns the boot ID, a UUID that the kernel picks each time the machine starts.
+pub(crate) fn boot_id() -> io::Result<String> {
+    let text = if IS_LINUX {
+        fs::read_to_string("/proc/sys/kernel/random/boot_id")?
+    } else {
+        // Calling `sysctlbyname` directly would need unsafe code.
+        let output = Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output()?;
+        io::read_to_string(output.stdout.as_slice())?
+    };
+
+    match text.trim() {
+        "" => Err(io::Error::other("the boot ID is empty")),
+        id => Ok(id.to_owned()),
+    }
 }
 
 /// Returns the inodes of the TCP sockets that listen at a port, from the tables in `proc_net(5)`. On macOS, it
@@ -149,10 +150,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_before_the_start_of_the_machine_is_of_another_boot() {
-        let (now, decade) = (crate::clock::now().wall, Duration::from_hours(24 * 3_650));
-        assert!(is_of_this_boot(now - Duration::from_secs(1), now));
-        assert!(!is_of_this_boot(now - decade, now) && !is_of_this_boot(now, now - decade));
+    fn the_boot_id_is_a_stable_uuid() {
+        let id = boot_id().unwrap();
+
+        assert_eq!(Vec::from_iter(id.split('-').map(str::len)), [8, 4, 4, 4, 12]);
+        assert_eq!(boot_id().unwrap(), id);
     }
 
     #[test]

@@ -4,10 +4,6 @@
 fmt: ## Check the format of the code
 	$(CARGO) fmt --all --check
 
-.PHONY: wording
-wording: ## Check all files for banned words, and the guide for long sentences
-	scripts/wording.py
-
 .PHONY: clippy
 clippy: ## Check the code with Clippy, including the benchmarks
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings

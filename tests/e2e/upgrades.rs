@@ -25,15 +25,30 @@ struct Restarted {
 }
 
 impl Restarted {
-    /// Replaces texts in the state, as a later release could have written it, and starts the daemon.
+    /// Starts the daemon as if the state had been saved during the current boot. `replacements` edit the state,
+    /// as a later release could have written it.
     fn with(replacements: &[(&str, &str)]) -> Self {
-        let (plugins, mut epoch) = (Plugins::with(&[BASIC]), Value::Null);
+        let recorded = recorded_header()["boot_id"].take();
+        let current = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+        let same_boot = [(recorded.as_str().unwrap(), current.trim())];
+
+        Self::start(&[&same_boot, replacements].concat())
+    }
+
+    /// Starts the daemon with the state of a boot that never happened on this machine.
+    fn after_a_reboot() -> Self {
+        let recorded = recorded_header()["boot_id"].take();
+
+        Self::start(&[(recorded.as_str().unwrap(), "another boot")])
+    }
+
+    fn start(replacements: &[(&str, &str)]) -> Self {
+        let plugins = Plugins::with(&[BASIC]);
+        let epoch = recorded_header()["epoch"].take();
         let directory = plugins.path().to_owned();
         for file in fs::read_dir(released_path("state")).unwrap().map(Result::unwrap) {
             let mut lines =
                 Vec::from_iter(fs::read_to_string(file.path()).unwrap().lines().map(str::to_owned));
-            epoch =
-                serde_json::from_str::<Value>(lines[0].split_once(' ').unwrap().1).unwrap()["epoch"].take();
             for (old, new) in replacements {
                 for line in lines.iter_mut().filter(|line| line.contains(old)) {
                     let text = line.split_once(' ').unwrap().1.replace(old, new);
@@ -58,6 +73,14 @@ impl Restarted {
     }
 }
 
+/// Returns the first line of a recorded file. All of them have the same epoch and boot ID.
+fn recorded_header() -> Value {
+    let snapshot = read_released("state/0000000001.snapshot");
+    let (_checksum, header) = snapshot.lines().next().unwrap().split_once(' ').unwrap();
+
+    serde_json::from_str(header).unwrap()
+}
+
 #[test]
 fn the_configuration_and_the_state_of_the_last_release_are_read() {
     let restarted = Restarted::with(&[]);
@@ -67,6 +90,16 @@ fn the_configuration_and_the_state_of_the_last_release_are_read() {
         .host
         .wait_for("a snapshot", || fs::read_to_string(restarted.directory.join("0000000003.snapshot")).ok());
     assert!(written.contains(r#"{"format":1,"#), "the last release cannot read {written}");
+}
+
+#[test]
+fn a_reboot_ends_the_drain_and_keeps_the_other_members() {
+    let restarted = Restarted::after_a_reboot();
+    restarted.host.wait_up(&[SAVED[0], SAVED[1], SELF]);
+
+    let view = restarted.host.view();
+    assert_eq!(view.epoch, restarted.epoch);
+    assert_eq!(view.members[SELF]["attributes"].get("version"), None);
 }
 
 #[test]

@@ -282,7 +282,13 @@ fn open_state(
 ) -> Result<Option<RestoredState>, StartError> {
     let open = |directory: &Path| {
         let node = config.node.as_ref().map(|node| node.name.clone());
-        let key = StoreKey { cluster: config.cluster.clone(), node };
+        let boot_id = platform::boot_id().inspect_err(|error| {
+            let help =
+                "let the daemon read /proc/sys, or a drain and runtime attributes won't survive its restarts";
+            warn!(err = %error, help, "cannot read the boot ID; assuming that the machine has rebooted");
+        });
+
+        let key = StoreKey { cluster: config.cluster.clone(), node, boot_id: boot_id.ok() };
         RestoredState::open(directory, key, StateLimits::new(RETENTION_EVENTS_MAX, STOP_MAX), new_epoch)
     };
     match (&config.state.directory, default) {
@@ -300,14 +306,12 @@ impl SavedState {
         self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
     }
 
-    /// Returns the saved member of the local node, unless the node has left or its machine has restarted since.
+    /// Returns the saved member of the local node, unless the node has left or its machine has rebooted since.
     fn continued_node(&self) -> Option<&Member> {
-        let last_event = self.state.as_ref().and_then(|state| state.events.last());
-        let is_of_earlier_boot =
-            last_event.is_some_and(|event| !platform::is_of_this_boot(event.at, clock::now().wall));
+        let has_rebooted = self.state.as_ref().is_some_and(|state| !state.is_same_boot);
         let member = self.snapshot().members.values().find(|member| member.is_self)?;
         let has_left = member.reason_code() == Some(ReasonCode::Left);
-        (!has_left && !is_of_earlier_boot).then_some(member)
+        (!has_left && !has_rebooted).then_some(member)
     }
 
     /// Returns the local node at the start. An application that has outlasted its sidecar keeps its

@@ -21,7 +21,7 @@ pub fn state(input: &[u8]) {
             fs::write(path, with_checksums(content)).expect("a writable file");
         }
     }
-    let key = StoreKey { cluster: "shop".to_owned(), node: "me@127.0.0.1".parse().ok() };
+    let key = StoreKey { cluster: "shop".to_owned(), node: "me@127.0.0.1".parse().ok(), boot_id: None };
     let Ok(loaded) = load(&directory, &key, EVENTS_MAX) else { return };
     for member in loaded.snapshot.members.values() {
         record::write(&mut Vec::new(), &**member).expect("a restored member can be saved again");

@@ -33,6 +33,8 @@ pub(super) struct LoadedState {
     pub(super) sources: Sources,
     /// `None` if published events are lost, or if the directory is new.
     pub(super) history: Option<History>,
+    /// Whether the last event was saved since the machine booted.
+    pub(super) is_same_boot: bool,
     /// Greatest number of a generation, 0 in a new directory.
     pub(super) last_generation: u64,
     pub(super) damaged: Vec<DamagedFile>,
@@ -58,6 +60,8 @@ pub(super) struct JournalTail {
     /// Size without an incomplete last line.
     pub(super) bytes: u64,
     pub(super) events: u64,
+    /// Whether the journal was created since the machine booted.
+    pub(super) is_same_boot: bool,
 }
 
 #[derive(Debug)]
@@ -80,6 +84,7 @@ struct Journal {
     events: Vec<Event>,
     bytes: u64,
     is_damaged: bool,
+    is_same_boot: bool,
 }
 
 /// Reads the files of a directory.
@@ -114,6 +119,12 @@ pub(super) fn load(
     let mut reader =
         StateReader { directory, key, interner: Interner::default(), damaged: Vec::new(), newer: Vec::new() };
     let mut earlier = reader.journals(&generations)?;
+
+    // Empty journals don't count. If the first start after a reboot fails, it leaves one behind, next to a
+    // snapshot that still describes the local node as it was before the reboot.
+    let last_written = earlier.values().flatten().rfind(|journal| !journal.events.is_empty());
+    loaded.is_same_boot = last_written.is_some_and(|journal| journal.is_same_boot);
+
     if let Some(mut base) = reader.newest_snapshot(&generations)?
         && reader.newer.is_empty()
     {
@@ -188,8 +199,12 @@ impl StateReader<'_> {
                 self.note_damage(&path, &format!("damaged after revision {}", base.snapshot.revision));
                 return None;
             }
-            tail =
-                Some(JournalTail { generation, bytes: journal.bytes, events: journal.events.len() as u64 });
+            tail = Some(JournalTail {
+                generation,
+                bytes: journal.bytes,
+                events: journal.events.len() as u64,
+                is_same_boot: journal.is_same_boot,
+            });
             generations.insert(generation, journal.after);
             events.extend(journal.events);
         }
@@ -259,6 +274,7 @@ impl StateReader<'_> {
             events,
             bytes: readable as u64,
             is_damaged: lines.end == ReadEnd::Damaged,
+            is_same_boot: header.boot_id.is_some_and(|id| Some(&*id) == self.key.boot_id.as_deref()),
         })
     }
 

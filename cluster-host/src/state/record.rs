@@ -20,12 +20,14 @@ pub(super) const FORMAT: u32 = 1;
 /// Size of the checksum: eight digits and a space.
 const PREFIX_BYTES: usize = 9;
 
-/// Cluster and node whose state a directory has.
+/// Identifies the daemon that uses a state directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreKey {
     pub(crate) cluster: String,
     /// Name of the node in the configuration.
     pub(crate) node: Option<NodeName>,
+    /// The machine's current boot ID. `None` if it can't be read, which makes every start look like a reboot.
+    pub(crate) boot_id: Option<String>,
 }
 
 /// First line of each file.
@@ -36,6 +38,9 @@ pub(super) struct FileHeader<'a> {
     pub(super) cluster: Cow<'a, str>,
     /// Name of the node in the configuration.
     pub(super) node: Option<Cow<'a, str>>,
+    /// The machine's boot ID when the file was created. A journal is only appended to during that boot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) boot_id: Option<Cow<'a, str>>,
     pub(super) epoch: Epoch,
     /// Revision of the snapshot, or the revision before the first event of the journal.
     pub(super) revision: u64,

@@ -30,6 +30,8 @@ pub(crate) struct RestoredState {
     /// Last events, up to the revision of the snapshot.
     pub(crate) events: Vec<Event>,
     pub(crate) sources: Sources,
+    /// Whether the last event was saved since the machine booted.
+    pub(crate) is_same_boot: bool,
     pub(super) store: Store,
     /// Why the directory can be read, but not written.
     pub(super) failure: Option<String>,
@@ -72,7 +74,7 @@ impl RestoredState {
         new_epoch: Epoch,
     ) -> Result<Self, StateError> {
         let directory = StateDirectory::lock(path)?;
-        let LoadedState { snapshot, sources, history, last_generation, damaged, newer } =
+        let LoadedState { snapshot, sources, history, is_same_boot, last_generation, damaged, newer } =
             load::load(&directory, &key, limits.retention_events_max)?;
         for file in &damaged {
             let renamed = directory.set_aside(&file.path, DAMAGED);
@@ -112,7 +114,11 @@ impl RestoredState {
                 .map(|(number, revision)| Generation { number, after: Cursor { epoch, revision } })
                 .collect();
             events = history.events;
-            tail = damaged.is_empty().then_some(history.tail);
+
+            // After a reboot, new events need a journal whose header has the new boot ID.
+            if damaged.is_empty() && history.tail.is_same_boot {
+                tail = Some(history.tail);
+            }
         }
         let opened = match tail {
             Some(tail) => store.continue_journal(tail),
@@ -122,7 +128,7 @@ impl RestoredState {
         if failure.is_none() {
             store.remove_unused();
         }
-        Ok(Self { epoch, snapshot, events, sources, store, failure })
+        Ok(Self { epoch, snapshot, events, sources, is_same_boot, store, failure })
     }
 }
 
@@ -229,6 +235,7 @@ impl Store {
             kind: FileKind::Journal,
             cluster: (&*self.key.cluster).into(),
             node: self.key.node.as_ref().map(|node| node.as_str().into()),
+            boot_id: self.key.boot_id.as_deref().map(Into::into),
             epoch: after.epoch,
             revision: after.revision,
             members: 0,

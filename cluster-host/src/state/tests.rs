@@ -38,7 +38,7 @@ const LIMITS: StateLimits = StateLimits {
 };
 
 fn key() -> StoreKey {
-    StoreKey { cluster: "shop".to_owned(), node: Some(name("me@h")) }
+    StoreKey { cluster: "shop".to_owned(), node: Some(name("me@h")), boot_id: Some("first".to_owned()) }
 }
 
 fn name(name: &str) -> NodeName {

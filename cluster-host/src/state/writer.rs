@@ -58,7 +58,7 @@ impl EventWriter {
 
     /// Creates a writer that writes to disk first. Its log starts with the restored events.
     pub(crate) fn with_disk(restored: RestoredState, random: fastrand::Rng) -> Result<Self, StateError> {
-        let RestoredState { epoch, snapshot, events, sources, store, failure } = restored;
+        let RestoredState { epoch, snapshot, events, sources, store, failure, .. } = restored;
         let StateLimits { retention_events_max, close_max, .. } = store.limits();
         let revision = snapshot.revision.saturating_sub(events.len() as u64);
         let log = EventLog::new(LogOptions { epoch, revision, retention_events_max }, Snapshot::default());

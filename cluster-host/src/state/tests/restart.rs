@@ -26,6 +26,40 @@ fn subscribers_resume_after_a_restart() {
     }
 }
 
+fn open_in_boot(directory: &Path, boot_id: Option<&str>) -> RestoredState {
+    let key = StoreKey { boot_id: boot_id.map(str::to_owned), ..key() };
+    RestoredState::open(directory, key, LIMITS, FRESH).unwrap()
+}
+
+#[test]
+fn a_reboot_keeps_the_history_and_is_reported_until_an_event_is_saved() {
+    let directory = tempfile::tempdir().unwrap();
+    let epoch = write_history(directory.path(), 5);
+    assert!(open(directory.path()).is_same_boot);
+
+    // This start fails before it saves an event.
+    assert!(!open_in_boot(directory.path(), Some("second")).is_same_boot);
+
+    let restored = open_in_boot(directory.path(), Some("second"));
+    assert!(!restored.is_same_boot);
+    check_restored(&restored, epoch, 5);
+
+    let mut writer = writer(restored);
+    publish(&mut writer, 6..=6);
+    close(writer);
+    assert!(open_in_boot(directory.path(), Some("second")).is_same_boot);
+}
+
+#[test]
+fn without_a_boot_id_every_start_counts_as_a_reboot() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut writer = writer(open_in_boot(directory.path(), None));
+    publish(&mut writer, 1..=1);
+    close(writer);
+
+    assert!(!open_in_boot(directory.path(), None).is_same_boot);
+}
+
 #[test]
 #[ignore = "make test-long"]
 fn removes_old_files() {
@@ -91,7 +125,7 @@ fn rejects_a_directory_with_one_line_that_contains_the_fix() {
     );
     drop(held);
     let opened = |cluster: &str, node: Option<&str>| {
-        let key = StoreKey { cluster: cluster.to_owned(), node: node.map(name) };
+        let key = StoreKey { cluster: cluster.to_owned(), node: node.map(name), ..key() };
         RestoredState::open(directory, key, LIMITS, FRESH)
     };
     check_error(
@@ -137,7 +171,7 @@ fn files_are_text_in_the_shapes_of_the_api() {
     let lines: Vec<_> = text.lines().map(|line| line.split_once(' ').unwrap().1).collect();
     let (head, event) = (lines[0].split("\"at\"").next().unwrap(), lines[1]);
     expect![[r#"
-        {"format":1,"kind":"journal","cluster":"shop","node":"me@h","epoch":"EPOCH","revision":0,"members":0,"sources":{},
+        {"format":1,"kind":"journal","cluster":"shop","node":"me@h","boot_id":"first","epoch":"EPOCH","revision":0,"members":0,"sources":{},
         {"revision":1,"type":"node_updated","node":"n1@h","member":{"name":"n1@h","self":false,"state":"discovered","incarnation":null,"addresses":["10.0.0.1"],"attributes":{"at":"1","zone":"eu"},"topologies":[{"name":"t","connection":"none","since":"1970-01-01T00:00:01.001000Z","reason":null,"removed_at":null}],"since":"1970-01-01T00:00:01.001000Z","reason":null},"topology":null,"reason":null,"at":"1970-01-01T00:00:01.001000Z"}
     "#]].assert_eq(&format!("{head}\n{event}\n"));
 }
