@@ -102,7 +102,7 @@ fn load(
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));
     }
-    let plugin = loader::load_open_file(copy, &inspected).map_err(|error| failure(&error))?;
+    let plugin = loader::load_open_file(copy.into(), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
     Ok(((plugin, inspected), text))

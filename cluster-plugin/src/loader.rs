@@ -17,10 +17,10 @@ use std::{
     collections::HashMap,
     error::Error as _,
     fs::File,
-    os::fd::{AsRawFd as _, IntoRawFd as _},
+    os::fd::AsRawFd as _,
     path::Path,
     ptr,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 use cluster_sdk::{
@@ -69,8 +69,7 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     if let Some(loaded) = loaded {
         return Ok(loaded);
     }
-    let (file, plugin) = open(plugin)?;
-    load_open_file(file, &plugin)
+    load_open_file(open_shared(plugin)?, plugin)
 }
 
 /// Whether this program is linked statically: then the dynamic loader finds no function of the C library in
@@ -85,8 +84,13 @@ pub(crate) fn is_static_program() -> bool {
     !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
 }
 
-/// Returns a sealed copy of a plugin that was checked before, and checks the copy.
-pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin), LoadError> {
+/// Returns a sealed copy of a plugin that was checked before. It only reads the file if no copy is open yet.
+pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
+    inspect::shared_copy(checked.code_id(), || open(checked))
+}
+
+/// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
+pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
     let path = &checked.path;
     let (copy, plugin) = match checked.content {
         Some(_) => inspect::open_sealed_copy(path),
@@ -98,11 +102,11 @@ pub(crate) fn open(checked: &InspectedPlugin) -> Result<(File, InspectedPlugin),
     if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
         return Err(LoadError::Changed(path.clone()));
     }
-    Ok((copy, plugin))
+    Ok(copy)
 }
 
 /// Loads an open file that was checked.
-pub(crate) fn load_open_file(file: File, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
+pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
     let mut loaded = loaded_plugins();
     if let Some(plugin) = loaded.get(&plugin.code_id()) {
         return Ok(*plugin);
@@ -120,11 +124,11 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
     LOADED.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn open_descriptor(file: File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
+fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     // A debugger opens the library by this name too, so the name must not contain `self`.
     let directory = Path::new(DESCRIPTORS).canonicalize().unwrap_or_else(|_| DESCRIPTORS.into());
     let library = open_library(&directory.join(file.as_raw_fd().to_string()), plugin)?;
-    let _never_closed = file.into_raw_fd();
+    let _never_closed = Arc::into_raw(file);
     Ok(library)
 }
 

@@ -11,6 +11,7 @@ mod machine;
 mod macho;
 mod manifest;
 mod permissions;
+mod shared_copy;
 
 use std::{
     fmt,
@@ -18,6 +19,7 @@ use std::{
     io::Seek as _,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
@@ -28,7 +30,7 @@ use rustix::{
 };
 
 use self::library::PluginLibrary;
-pub(crate) use self::{content_hash::read_chunks, error::STATIC_PROGRAM_HELP};
+pub(crate) use self::{content_hash::read_chunks, error::STATIC_PROGRAM_HELP, shared_copy::shared_copy};
 pub use self::{
     content_hash::{ContentHash, NotAHash},
     error::{PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
@@ -61,6 +63,8 @@ pub struct InspectedPlugin {
     /// Bytes that must be at the symbol once the file is loaded.
     pub(crate) handshake: [u8; HANDSHAKE_BYTES],
     pub(crate) file_id: FileId,
+    /// Keeps the copy that was hashed open, so that the loader finds it with [`shared_copy()`].
+    pub(crate) copy: Option<Arc<File>>,
 }
 
 /// Why a plugin file may be loaded.
@@ -139,11 +143,16 @@ pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 
 /// Checks a file like [`inspect`], and computes the hash of its content.
 ///
+/// The result holds on to the sealed copy that was hashed. Loading the plugin uses that copy, and not the file.
+///
 /// # Errors
 /// As [`inspect`].
 pub fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    in_directory_of(path, |directory| inspect_hashed_copy(&directory.open_file(path)?, path))
-        .map(|(_, plugin)| plugin)
+    in_directory_of(path, |directory| {
+        let (copy, mut plugin) = inspect_hashed_copy(&directory.open_file(path)?, path)?;
+        plugin.copy = Some(shared_copy(plugin.code_id(), || Ok::<_, RejectReason>(copy))?);
+        Ok(plugin)
+    })
 }
 
 /// Checks and hashes the content of a file, whatever its owner and its mode are. It follows symbolic links.
@@ -260,6 +269,7 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
         symbol: library.symbol,
         handshake: library.handshake,
         file_id: FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?),
+        copy: None,
     })
 }
 

@@ -124,7 +124,7 @@ fn load(
         (PluginId::File(path), Some(file)) => {
             let plugin = inspect_open_file(&file, path)
                 .map_err(|reason| failed(&RejectedPlugin { path: path.clone(), reason }))?;
-            load_open_file(file, &plugin).map_err(|error| failed(&error))
+            load_open_file(file.into(), &plugin).map_err(|error| failed(&error))
         }
         (PluginId::File(_), None) => Err(failed(&"bug: no plugin file was attached to the first message")),
         (PluginId::Builtin(name), _) => {

@@ -30,7 +30,7 @@ use super::{
     frame::to_frame,
     instance::ProcessInstance,
     message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
-    one_shot, open_plugin_file,
+    one_shot,
     session::{Dispatcher, RunningProcess},
     user::User,
 };
@@ -38,7 +38,7 @@ use crate::{
     error::LoadError,
     handle::{InstanceHandle, Plugin},
     isolation::ProcessConfig,
-    platform,
+    loader, platform,
     source::Source,
 };
 
@@ -63,7 +63,7 @@ pub(crate) struct Launcher {
 }
 
 impl Launcher {
-    /// Opens the plugin file, and checks it again. None of its code runs.
+    /// Opens a checked copy of the plugin file. None of its code runs.
     pub(crate) fn new(
         program: &Path,
         source: Source<'_>,
@@ -83,7 +83,7 @@ impl Launcher {
             // The path is only shown, and messages cannot contain paths that are not UTF-8.
             Source::File(plugin) => (
                 PluginId::File(plugin.path.to_string_lossy().into_owned().into()),
-                Some(open_plugin_file(plugin)?),
+                Some(loader::open_shared(plugin)?),
             ),
         };
         let config = config.clone();

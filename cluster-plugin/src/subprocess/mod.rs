@@ -35,21 +35,13 @@ mod session;
 mod user;
 
 use std::{
-    collections::HashMap,
-    fs::File,
     io,
     process::{ExitCode, ExitStatus},
-    sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
 };
 
 use cluster_sdk::abi::PluginEntry;
 
 pub(crate) use self::launcher::Launcher;
-use crate::{
-    error::LoadError,
-    inspect::{CodeId, InspectedPlugin},
-    loader,
-};
 
 /// The first argument of a plugin process.
 const ARGUMENT: &str = "__plugin-process";
@@ -79,21 +71,6 @@ const ARGUMENT: &str = "__plugin-process";
 pub fn run_plugin_process(builtins: &[&'static PluginEntry]) -> Option<ExitCode> {
     let is_plugin_process = std::env::args_os().nth(1).is_some_and(|argument| argument == ARGUMENT);
     is_plugin_process.then(|| child::main(builtins))
-}
-
-/// Returns a sealed copy of a plugin file that was checked. All processes of a plugin share one copy.
-fn open_plugin_file(plugin: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
-    static FILES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
-    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
-    // A sealed copy never changes, so a new one would be the same.
-    if let Some(open) = files.get(&plugin.code_id()).and_then(Weak::upgrade) {
-        return Ok(open);
-    }
-    let (file, plugin) = loader::open(plugin)?;
-    files.retain(|_, file| file.strong_count() > 0);
-    let file = Arc::new(file);
-    files.insert(plugin.code_id(), Arc::downgrade(&file));
-    Ok(file)
 }
 
 /// Returns how a process ended, such as `the plugin process ended with signal: 11 (SIGSEGV)`.

@@ -1,6 +1,6 @@
 //! Plugin files that are replaced or changed between the check and the loading.
 
-use std::{os::unix::fs::FileExt as _, thread};
+use std::{os::unix::fs::FileExt as _, sync::Arc, thread};
 
 use cluster_sdk::ExportKind;
 
@@ -32,27 +32,44 @@ fn opens_only_the_locked_content() {
     fixture.install("two");
     assert!(matches!(loader::open(plugin_file), Err(LoadError::Changed(_))));
     fixture.install("one");
-    let (opened, inspected) = loader::open(plugin_file).unwrap();
+    let opened = loader::open(plugin_file).unwrap();
     fs::write(fixture.file(), plugin("two")).unwrap();
-    assert_eq!(inspected.content, Some(one));
+    assert_eq!(plugin_file.content, Some(one));
     assert!(content(&opened) == plugin("one"));
+}
+
+#[test]
+fn a_shipped_plugin_is_loaded_from_the_copy_that_was_verified() {
+    let fixture = Fixture::new();
+    let list = fixture.path("shipped.sha256");
+    write(&list, format!("{}  plugin\n", fixture.install("shipped")).as_bytes());
+
+    let verify = || {
+        let scanned = inspect(&fixture.file()).unwrap();
+        ShippedList::new(Some(&list)).verify(&scanned).unwrap()
+    };
+    let verified = verify();
+    let after_reload = verify();
+    fixture.install("replaced");
+
+    let copy = loader::open_shared(&verified).unwrap();
+    assert!(content(&copy) == plugin("shipped"));
+    assert!(Arc::ptr_eq(&copy, after_reload.copy.as_ref().unwrap()), "a reload keeps no second copy");
+    load(Source::File(&verified)).unwrap();
 }
 
 #[test]
 #[ignore = "make soak"]
 fn soak_opens_only_the_locked_content_while_the_file_changes() {
     let fixture = Fixture::new();
-    let (registry, one) = locked_registry(&fixture);
+    let (registry, _) = locked_registry(&fixture);
     let plugin_file = registry.files()[0].result.as_ref().unwrap();
     let expected = plugin("one");
     thread::scope(|scope| {
         let changing = scope.spawn(|| change_file(&fixture, 10_000));
         while !changing.is_finished() {
             match loader::open(plugin_file) {
-                Ok((file, inspected)) => {
-                    assert_eq!(inspected.content, Some(one));
-                    assert!(content(&file) == expected);
-                }
+                Ok(file) => assert!(content(&file) == expected),
                 Err(LoadError::Changed(_) | LoadError::Rejected(_)) => {}
                 Err(error) => panic!("{error}"),
             }

@@ -1,0 +1,26 @@
+//! Keeps one sealed copy of each plugin, because copies take memory and hashing them slows down a start.
+
+use std::{
+    collections::HashMap,
+    fs::File,
+    sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
+};
+
+use super::CodeId;
+
+/// Returns the sealed copy of this code if one is still open, and otherwise calls `create`.
+///
+/// A sealed copy never changes, so it doesn't have to be checked again.
+pub(crate) fn shared_copy<E>(code: CodeId, create: impl FnOnce() -> Result<File, E>) -> Result<Arc<File>, E> {
+    static COPIES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
+
+    let mut copies = COPIES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(copy) = copies.get(&code).and_then(Weak::upgrade) {
+        return Ok(copy);
+    }
+
+    let copy = Arc::new(create()?);
+    copies.retain(|_, copy| copy.strong_count() > 0);
+    copies.insert(code, Arc::downgrade(&copy));
+    Ok(copy)
+}
