@@ -8,6 +8,7 @@ mod client_credentials;
 mod credential_file;
 mod interfaces;
 mod listener;
+mod neighbor_table;
 mod socket;
 #[cfg(feature = "tls")]
 mod tls;
@@ -29,6 +30,7 @@ pub(crate) use self::{
     address::{host_and_port, is_loopback_host, with_port},
     interfaces::InterfaceAddress,
     listener::ListeningSocket,
+    neighbor_table::neighbor_table_warning,
     socket::Socket,
     tls::Tls,
 };

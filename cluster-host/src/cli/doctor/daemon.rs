@@ -14,7 +14,10 @@ use super::{
     machine::is_own,
     report::{Phase, Report, Subject},
 };
-use crate::config::{FailureDetectorConfig, LoadedConfig};
+use crate::{
+    config::{FailureDetectorConfig, LoadedConfig},
+    net::{host_and_port, neighbor_table_warning},
+};
 
 /// Limit of the members whose details are requested.
 const EXPLAINED_MAX: usize = 256;
@@ -279,7 +282,15 @@ impl DaemonState {
                 "check the network of this machine, unless it is the last survivor",
             )
         });
-        isolated.into_iter().chain(checks).collect()
+
+        // Only some members of a large cluster have an explanation, so take the addresses from the member list.
+        let addresses = self.members.members.iter().filter_map(|member| {
+            member.addresses_or_host().find_map(|address| host_and_port(address).0.parse().ok())
+        });
+        let crowded = neighbor_table_warning(&addresses.collect())
+            .map(|reason| Check::warn("neighbor table", reason.message(), reason.help().unwrap_or_default()));
+
+        isolated.into_iter().chain(crowded).chain(checks).collect()
     }
 
     /// Checks that `disconnect_after` is in effect, if it is set.

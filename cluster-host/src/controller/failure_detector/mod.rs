@@ -33,7 +33,7 @@ use self::{
     socket::Sockets,
     streams::test_port,
 };
-use crate::{clock, config::FailureDetectorConfig, status::Counters};
+use crate::{clock, config::FailureDetectorConfig, net::neighbor_table_warning, status::Counters};
 
 /// Suggested fix for a member that is up, and does not answer.
 pub(crate) const UNWATCHED_HELP: &str =
@@ -78,6 +78,7 @@ pub(crate) struct FailureDetector {
     /// Addresses whose unsupported versions have been logged.
     unsupported: BTreeSet<SocketAddr>,
     has_secret_error: bool,
+    is_neighbor_table_crowded: bool,
     counters: Arc<Counters>,
 }
 
@@ -123,6 +124,7 @@ impl FailureDetector {
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
             has_secret_error: false,
+            is_neighbor_table_crowded: false,
             counters,
         })
     }
@@ -468,6 +470,14 @@ impl FailureDetector {
             info!(%node, "node answers by UDP again");
         }
         self.without_udp = without_udp;
+
+        let crowded = neighbor_table_warning(&detector.addresses().map(|address| address.ip()).collect());
+        if let Some(reason) = &crowded
+            && !self.is_neighbor_table_crowded
+        {
+            warn!(err = reason.message(), help = reason.help(), "neighbor table may overflow");
+        }
+        self.is_neighbor_table_crowded = crowded.is_some();
     }
 
     /// Begins to read the secrets. The result of an earlier reading is dropped.
