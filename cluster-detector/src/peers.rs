@@ -169,7 +169,12 @@ impl Peers {
     }
 
     pub(crate) fn set_subscription(&mut self, id: NodeId, subscription: Subscription) {
-        self.update(id, |peer| peer.subscription = subscription);
+        self.update(id, |peer| {
+            peer.subscription = subscription;
+            if subscription == Subscription::Active {
+                peer.joins = Vec::new();
+            }
+        });
     }
 
     /// Handles a restart of a daemon, which cannot observe a peer that has died in the meantime.
