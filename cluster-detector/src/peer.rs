@@ -50,10 +50,6 @@ pub(crate) struct Peer {
     pub(crate) is_reconnected: bool,
     /// Whether the member is up, for example by its heartbeats.
     pub(crate) is_expected: bool,
-    /// Whether the membership or the guard needs the peer. Otherwise, it is only a candidate.
-    pub(crate) is_listed: bool,
-    /// The peer's topologies that our pings ask to join, until it lists the local node.
-    pub(crate) joins: Vec<String>,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
@@ -104,8 +100,6 @@ impl Peer {
             connection: ConnectionAge::Old,
             is_reconnected: false,
             is_expected: false,
-            is_listed: false,
-            joins: Vec::new(),
             liveness: None,
             version: 0,
         }
@@ -121,11 +115,6 @@ impl Peer {
 
     pub(crate) fn is_alive(&self) -> bool {
         self.liveness == Some(Liveness::Alive)
-    }
-
-    /// Whether the first probe of a peer that will probably answer is still running.
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.liveness.is_none() && self.is_expected
     }
 
     pub(crate) fn is_dead(&self) -> bool {

@@ -169,12 +169,7 @@ impl Peers {
     }
 
     pub(crate) fn set_subscription(&mut self, id: NodeId, subscription: Subscription) {
-        self.update(id, |peer| {
-            peer.subscription = subscription;
-            if subscription == Subscription::Active {
-                peer.joins = Vec::new();
-            }
-        });
+        self.update(id, |peer| peer.subscription = subscription);
     }
 
     /// Handles a restart of a daemon, which cannot observe a peer that has died in the meantime.

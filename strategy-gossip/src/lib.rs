@@ -8,14 +8,15 @@
 //! In addition to libcluster:
 //!
 //! - A node announces its cluster, incarnation, addresses and attributes, and when it leaves.
-//! - Running nodes answer a new one immediately.
+//! - A new node receives the complete member list immediately.
+//! - Without multicast, one seed is enough to join.
 //! - Nodes without heartbeats are `down`.
-//! - A heartbeat names the port of the sender's failure detector. Everything else that daemons tell each other,
-//!   including the member lists of seeds, travels over the failure detector's sessions and not through this plugin.
+//! - Between daemons, `authenticated_gossip` needs no clocks: see [`cluster_datagram::Neighbours`].
 //!
 //! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles
 //! datagrams without I/O, and `runtime.rs` has the sockets.
 
+mod allow;
 mod authenticated;
 mod cipher;
 mod config;
@@ -34,7 +35,8 @@ mod record;
 mod runtime;
 mod timestamps;
 
-pub use config::Config;
+pub use allow::{Network, NetworkError};
+pub use config::{Config, Target, TargetError};
 
 use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, export_plugin};
 

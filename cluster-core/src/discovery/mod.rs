@@ -4,7 +4,6 @@
 //! | a known node … | becomes |
 //! |---|---|
 //! | is reported | `Confirmed` |
-//! | answers the failure detector, after it was learned from a seed | `Confirmed`, until it stops answering |
 //! | is missing from a complete answer | `Missing`; if it was leaving or not ready, it has left |
 //! | is not reported again within its time to live | `Silent` |
 //! | was known before the daemon restarted | `Restored` |
@@ -13,7 +12,6 @@
 //! The membership decides what follows for the member, and when a topology removes it.
 
 mod departure;
-mod learning;
 mod prune;
 mod report;
 mod reported_node;

@@ -306,22 +306,8 @@ impl Membership {
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
-        if let Some(topology) = self.topologies.remove(name) {
-            self.drop_nodes(&topology, "the topology was removed", now);
-        }
-    }
-
-    /// Removes all nodes from a topology whose seeds may now belong to another cluster. Call it before its strategy
-    /// starts.
-    pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
-        if let Some(topology) = self.topologies.get_mut(name) {
-            let cleared = std::mem::replace(topology, Topology::new(topology.spec().clone()));
-            self.drop_nodes(&cleared, "the topology has other seeds", now);
-        }
-    }
-
-    fn drop_nodes(&mut self, topology: &Topology, reason: &str, now: Now) {
-        let cause = Cause::reconfigured(&topology.spec().name, reason);
+        let Some(topology) = self.topologies.remove(name) else { return };
+        let cause = Cause::reconfigured(name, "the topology was removed");
         for node in topology.names() {
             self.update(node, Recovery::None, &cause, now);
         }
@@ -350,15 +336,6 @@ impl Membership {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.set_health(health, reason, now.instant);
             self.resume_attempts(now);
-            self.finish(now);
-        }
-    }
-
-    /// Sets whether a seed of a topology answers, or why none does. Call it when the members that the seeds have named
-    /// have had their first probe. The topology counts as answered from then on, unless it has found nothing.
-    pub fn set_seeds(&mut self, name: &TopologyName, result: Result<(), Reason>, now: Now) {
-        if let Some(topology) = self.topologies.get_mut(name) {
-            topology.set_seeds(result, self.local.is_some());
             self.finish(now);
         }
     }
@@ -582,7 +559,7 @@ impl Membership {
     #[must_use]
     pub fn is_watched(&self, member: &Member) -> bool {
         let mut topologies = member.topologies.iter().filter_map(|report| self.topologies.get(&report.name));
-        topologies.any(|topology| topology.watches(&member.name))
+        topologies.any(|topology| topology.spec().uses_failure_detector)
     }
 
     /// Returns an address from which the heartbeats of a member arrive. See [`Node::with_source`].

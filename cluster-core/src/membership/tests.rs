@@ -6,7 +6,6 @@
 
 mod connections;
 mod keeping;
-mod learning;
 mod local;
 mod random;
 mod reports;

@@ -87,16 +87,6 @@ fn messages_wait_for_the_handshake_and_need_one_datagram_afterwards() {
 }
 
 #[test]
-fn two_daemons_that_begin_at_the_same_time_complete_one_handshake() {
-    let mut pair = Pair::new();
-    for from in 0..2 {
-        pair.daemons[from].send(address(1 - from), b"hello", pair.now);
-    }
-    assert_eq!(pair.deliver(), ["hello", "hello"]);
-    assert_eq!(pair.recorded.len(), 5, "two initiations, one response, and the two messages");
-}
-
-#[test]
 fn recorded_datagrams_have_no_effect_also_after_a_restart_of_either_daemon() {
     let mut pair = Pair::new();
     for restarted in [&[][..], &[0], &[1], &[0, 1]] {

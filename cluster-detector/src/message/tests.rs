@@ -14,8 +14,9 @@ fn with_body(body: &[u8]) -> Vec<u8> {
 fn a_ping_has_the_documented_bytes() {
     // [0, {0: {0: 9}}]
     let bytes = with_body(&[0x82, 0, 0xa1, 0, 0xa1, 0, 9]);
-    let body = Body::Ping(Ping { number: PingNumber(9), relay_to: None });
-    let message = Message::new(NodeId(7), None, Revision { run: 1, number: 2 }, body);
+    let body = Some(Body::Ping(Ping { number: PingNumber(9), relay_to: None }));
+    let message =
+        Message { sender: NodeId(7), incarnation: None, revision: Revision { run: 1, number: 2 }, body };
     assert_eq!((message.encode(), Message::decode(&bytes)), (bytes, Some(message)));
 }
 
@@ -51,14 +52,12 @@ fn the_largest_messages_fit_in_a_datagram() {
     let result = ProbeResult { liveness: Liveness::Unreachable, incarnation };
     let targets = vec![Target { id, address: Some(from.address) }; ITEMS_MAX];
     for body in [
-        Body::Ack(ack.clone()),
         Body::IndirectAck { ack, from },
         Body::Alerts(vec![Alert { target: id, result }; ITEMS_MAX]),
         Body::PingRequest(PingRequest { number, targets, transport: from.transport }),
         Body::Nack(Nack { number, opinions: vec![Opinion { target: id, result: Some(result) }; ITEMS_MAX] }),
     ] {
-        let ping = matches!(body, Body::Ack(_)).then_some(Ping { number, relay_to: None });
-        let message = Message { ping, ..Message::new(id, incarnation, revision, body) };
+        let message = Message { sender: id, incarnation, revision, body: Some(body) };
         assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
         let bytes = message.encode().len() + Sessions::OVERHEAD_BYTES;
         assert!(bytes <= DATAGRAM_BYTES_MAX, "{bytes}");
@@ -86,21 +85,12 @@ fn messages_have_the_bytes_of_the_last_release() {
     let group = Group::of([sender, id].into_iter());
     let answer =
         |clearance| Body::Guard(GuardMessage::Answer { poll: 5, summary: Summary { group, clearance } });
-    let request = MembersRequest {
-        topology: "lan".into(),
-        reply_topology: "app".into(),
-        digest: group,
-        count: 2,
-        recall: Some(Recall { peer: id, seeds: 3 }),
-    };
-    let members = vec![("b@h".to_owned(), from.address)];
-    let members = Members { topology: "app".into(), source: Some("lan".into()), members };
-    let bodies = [
+    for (name, body) in [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),
         ("ping_request", Body::PingRequest(PingRequest { number, targets, transport: Transport::Tcp })),
         ("nack", Body::Nack(Nack { number, opinions })),
-        ("indirect_ack", Body::IndirectAck { ack: ack.clone(), from }),
+        ("indirect_ack", Body::IndirectAck { ack, from }),
         ("description", Body::Description(frozen)),
         ("alerts", Body::Alerts(alerts.to_vec())),
         ("unobserved", Body::Unobserved(id)),
@@ -113,16 +103,8 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("guard.stale", answer(Clearance::Stale(id))),
         ("guard.unguarded", answer(Clearance::Unguarded)),
         ("guard.close", Body::Guard(GuardMessage::Close { group })),
-        ("members_request", Body::MembersRequest(request)),
-        ("members", Body::Members(members)),
-    ];
-    let message = |body| Message::new(sender, incarnation, revision, body);
-    let join = Join { name: "a@h".into(), topologies: vec!["lan".into()], advertised: Some(from.address) };
-    let combined = [
-        ("join", Message { join: Some(Box::new(join)), ..message(Body::Ping(ping)) }),
-        ("ack_with_ping", Message { ping: Some(ping), ..message(Body::Ack(ack)) }),
-    ];
-    for (name, message) in bodies.map(|(name, body)| (name, message(body))).into_iter().chain(combined) {
+    ] {
+        let message = Message { sender, incarnation, revision, body: Some(body) };
         test_support::check_released_bytes(&format!("detector.{name}"), &message.encode());
         assert_eq!(Message::decode(&message.encode()), Some(message));
     }

@@ -4,7 +4,6 @@
 mod damage;
 mod failing;
 mod killed;
-mod peers;
 mod queue;
 mod restart;
 

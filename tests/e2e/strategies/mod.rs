@@ -8,4 +8,3 @@ pub(crate) mod kubernetes;
 mod postgres;
 mod redis;
 mod registry;
-mod seeds;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddrV4},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
@@ -13,6 +13,7 @@ use cluster_core::{
 use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::Message;
 use cluster_sdk::LocalNode;
+use strategy_gossip::protocol::{Recipients, Transmit};
 
 use crate::{
     clock::Clock,
@@ -52,8 +53,8 @@ pub struct Cluster {
     pub losses: Vec<Loss>,
     /// Datagrams of gossip with their senders, while a test records them.
     pub recorded: Option<Vec<(Ipv4Addr, Vec<u8>)>>,
-    /// Number of packets that the failure detectors have sent.
-    pub probes: usize,
+    /// Number of datagrams of gossip to addresses that are not configured.
+    pub unicasts: usize,
     /// Options of the daemons that start from now on.
     pub options: Options,
     origin: Instant,
@@ -94,7 +95,7 @@ impl Cluster {
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
             recorded: None,
-            probes: 0,
+            unicasts: 0,
             options,
             origin: Instant::now(),
             now: Duration::ZERO,
@@ -127,7 +128,6 @@ impl Cluster {
     /// Starts a node, and its daemon without saved state.
     pub fn start(&mut self, host: usize) {
         self.hosts[host].saved = Snapshot::default();
-        self.hosts[host].saved_peers.clear();
         self.boot(host);
     }
 
@@ -193,9 +193,7 @@ impl Cluster {
         let machine = &mut self.hosts[host];
         (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
         let now = machine.clock.at(self.now);
-        let mut daemon = Daemon::new(&self.options, local, machine.saved.clone(), seed, now);
-        daemon.restore_peers(machine.saved_peers.clone(), now);
-        machine.daemon = Some(daemon);
+        machine.daemon = Some(Daemon::new(&self.options, local, machine.saved.clone(), seed, now));
         if self.options.polls {
             self.plan(Duration::ZERO, host, Input::Poll);
         }
@@ -214,8 +212,7 @@ impl Cluster {
     /// Ends a daemon without a leave message.
     pub fn crash(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        if let Some(mut daemon) = machine.daemon.take() {
-            machine.saved_peers = daemon.saved_peers(machine.clock.at(self.now).instant);
+        if let Some(daemon) = machine.daemon.take() {
             machine.saved = daemon.membership.snapshot();
         }
         for other in 0..self.hosts.len() {
@@ -349,7 +346,6 @@ impl Cluster {
 
     /// Sends a packet of the failure detector. A machine with power answers even if its daemon has ended.
     fn send_probe(&mut self, host: usize, probe: Probe) {
-        self.probes += 1;
         let (Probe::Datagram(Endpoint { address: to, .. }, _) | Probe::Connect(to, _)) = probe;
         let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
         let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
@@ -374,17 +370,29 @@ impl Cluster {
         }
     }
 
-    /// Sends a datagram of gossip. Multicast returns to the sender too.
-    fn transmit(&mut self, host: usize, content: Vec<u8>) {
-        let datagram = Datagram { from: self.hosts[host].address, content: content.into() };
+    /// Sends a datagram of gossip. Multicast returns to the sender too. If there are seeds, the network has no
+    /// multicast, and the first host is the seed.
+    fn transmit(&mut self, host: usize, transmit: Transmit) {
+        let datagram = Datagram { from: self.hosts[host].address, content: transmit.datagram.into() };
         if let Some(recorded) = &mut self.recorded {
             recorded.push((datagram.from, datagram.content.to_vec()));
         }
-        self.hosts[host].sent += 1;
+        let has_multicast = self.options.config.unicast.is_empty();
+        let (is_configured, addresses) = match transmit.to {
+            Recipients::Configured(learned) => (true, learned),
+            Recipients::Groups(addresses) => (has_multicast, addresses),
+            Recipients::Addresses(addresses) => (false, addresses),
+            Recipients::Daemon(to) => (false, vec![to.source; 1 + usize::from(to.private_port.is_some())]),
+        };
+        self.hosts[host].sent += u64::from(is_configured);
+        self.unicasts += addresses.len();
         for other in 0..self.hosts.len() {
-            if !self.drops_gossip && !self.blocked.contains(&(host, other)) {
+            let is_destination = (is_configured && (has_multicast || other == 0))
+                || addresses.iter().any(|to| *to.ip() == self.hosts[other].address);
+            if is_destination && !self.drops_gossip && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
-                if self.random.f64() < self.duplication {
+                if matches!(addresses[..], [one, copy] if one == copy) || self.random.f64() < self.duplication
+                {
                     self.deliver(other, &datagram);
                 }
             }
@@ -402,7 +410,7 @@ impl Cluster {
         self.delay_max.mul_f64(self.random.f64())
     }
 
-    /// Returns how many datagrams of gossip all hosts have sent.
+    /// Returns how many datagrams all hosts have sent to the configured addresses.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.hosts.iter().map(|host| host.sent).sum()
@@ -476,7 +484,8 @@ impl Cluster {
             Input::Datagram(datagram) => {
                 machine.received += 1;
                 if let Some(gossip) = &mut daemon.gossip {
-                    gossip.handle_datagram(now, datagram.from, &datagram.content);
+                    let from = SocketAddrV4::new(datagram.from, self.options.config.port.get());
+                    gossip.handle_datagram(now, from, &datagram.content);
                 }
             }
             Input::Probe(transport, Datagram { from, content }) => {
@@ -489,7 +498,6 @@ impl Cluster {
                     )
                     && let Some(message) = Message::decode(&message)
                 {
-                    daemon.discovery.handle_message(detector, from, &message, now.instant);
                     detector.handle_message(from, message, now.instant);
                 }
             }

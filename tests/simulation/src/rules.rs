@@ -41,7 +41,6 @@ struct Step {
     left: Vec<(&'static str, Node)>,
     answered: Vec<NodeName>,
     has_connector_input: bool,
-    has_other_seeds: bool,
 }
 
 /// A member that the answers of the source do not contain.
@@ -66,7 +65,7 @@ impl Rules {
     }
 
     pub(crate) fn handle_heartbeats(&mut self, topology: &'static str, changes: &Changes, now: Instant) {
-        for node in nodes(&changes.upserts).filter(|node| !node.is_candidate()) {
+        for node in nodes(&changes.upserts) {
             self.step.reported.push((topology, node.name().clone()));
             self.heartbeats.insert((topology, node.name().clone()), now);
         }
@@ -99,10 +98,6 @@ impl Rules {
 
     pub(crate) fn handle_connector(&mut self) {
         self.step.has_connector_input = true;
-    }
-
-    pub(crate) fn handle_other_seeds(&mut self) {
-        self.step.has_other_seeds = true;
     }
 
     pub(crate) fn handle_resume(&mut self, now: Instant) {
@@ -183,7 +178,7 @@ impl Rules {
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
             assert!(
-                has_left || self.step.has_other_seeds || (is_dead && silence >= Duration::from_hours(1)),
+                has_left || (is_dead && silence >= Duration::from_hours(1)),
                 "rule 5: {name} was removed from {topology} after {silence:?}"
             );
         }

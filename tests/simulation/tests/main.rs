@@ -7,5 +7,4 @@ mod gossip;
 mod guard;
 mod overload;
 mod random;
-mod seeds;
 mod watcher;
