@@ -152,7 +152,7 @@ test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs mic
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 # Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
-UPGRADE_FROM ?= 069d2f13ae81fa1ca341836a76e9a50e6b4fabe0
+UPGRADE_FROM ?= fb29be02e192ee65b05a3ec9d686ec8e9aecfbb7
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
