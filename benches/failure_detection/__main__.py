@@ -109,7 +109,7 @@ def parse_arguments():
         option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
     option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
     option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")
-    parser.add_argument("--without-detector", action="store_true", help="measure the strategies alone")
+    parser.add_argument("--without-detector", action="store_true", help="measure the strategies alone; seeds need the detector")
     parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
     parser.add_argument("--check", action="store_true", help="measure nothing; check the tools and the ARP table")
     options = parser.parse_args()

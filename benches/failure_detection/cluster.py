@@ -226,7 +226,7 @@ class Cluster:
         """Returns the CPU time of all nodes, including those that have ended."""
         return self.ended_cpu_seconds + sum(cpu_seconds(processes[-1]) for processes in self.processes.values())
 
-    def resident_kib(self):
-        """Returns the sum of the resident memory of all nodes."""
+    def memory_kib(self, kind):
+        """Returns the total memory of all nodes: "Rss" for all that is resident, "Anonymous" for what can't be reclaimed."""
         rollups = [Path(f"/proc/{processes[-1].pid}/smaps_rollup").read_text() for processes in self.processes.values()]
-        return sum(int(re.search(r"^Rss: +(\d+)", rollup, re.MULTILINE)[1]) for rollup in rollups)
+        return sum(int(re.search(rf"^{kind}: +(\d+)", rollup, re.MULTILINE)[1]) for rollup in rollups)

@@ -49,6 +49,7 @@ ROWS = [
     Row("All received packets per node and second", "rest", "received", ratio_max=2, setups=GOSSIP),
     Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=0.7),
     Row("Resident memory per node", "rest", "resident_mib", " MiB", ratio_max=1),
+    Row("Memory per node that the kernel can't reclaim (`RssAnon`)", "rest", "anonymous_mib", " MiB"),
     Row("False `down`: 30 % packet loss for {duration:g} s", "loss", "false_downs", value_max=0),
     Row("False `down`: one broken link for {duration:g} s", "link", "false_downs", value_max=0),
     Row("False `down`: three pauses of {duration:g} s", "pause", "false_downs", value_max=0),

@@ -24,7 +24,6 @@ SEEDS = 3
 NAME_PATTERN = rb"(?P<name>n\d+@\S+)"
 APPLICATION_PORT = 9000
 DETECTOR_PORT = 7950
-GOSSIP_PORT = 45892
 SERF_PORT = 7946
 API_SECONDS_MAX = 10
 
@@ -101,7 +100,7 @@ class Daemon(Setup):
     """`cluster-host` with one topology."""
 
     can_drain = True
-    ports = (DETECTOR_PORT, GOSSIP_PORT)
+    ports = (DETECTOR_PORT,)
     events = re.compile(rb"\bnode (?P<kind>up|down|left|updated) .*?\bnode=" + NAME_PATTERN)
     kinds = {b"up": "up", b"down": "down", b"left": "down", b"updated": "updated"}
     connect = '"none"'
@@ -171,11 +170,8 @@ class Gossip(Daemon):
 
     strategy = "authenticated_gossip"
 
-    def strategy_options(self, node):
-        lines = [f'secret = "{self.secret}"', *self.options.gossip_option]
-        if self.advertises_ports:
-            lines.append(f"advertised_port = {self.nodes[node].published_ports[GOSSIP_PORT]}")
-        return lines
+    def strategy_options(self, _node):
+        return [f'secret = "{self.secret}"', *self.options.gossip_option]
 
 
 class FixedList(Daemon):
@@ -189,7 +185,7 @@ class FixedList(Daemon):
 
 
 class Seed(Gossip):
-    """Gossip from one seed, in a network without multicast."""
+    """Gossip from one seed, in a network without multicast. Seeds need the failure detector, and only its port."""
 
     has_multicast = False
 

@@ -64,9 +64,10 @@ def rest(cluster, options):
     after = (*cluster.network.packets(), cluster.cpu_seconds())
     node_seconds = len(cluster.nodes) * (now() - began)
     sent, received, cpu = ((end - start) / node_seconds for start, end in zip(before, after))
-    resident_mib = cluster.resident_kib() / len(cluster.nodes) / 1024
+    resident_mib, anonymous_mib = (cluster.memory_kib(kind) / len(cluster.nodes) / 1024 for kind in ("Rss", "Anonymous"))
+    memory = dict(resident_mib=resident_mib, anonymous_mib=anonymous_mib)
     false_downs = len(cluster.downs)
-    yield dict(sent=sent, received=received, cpu_ms=cpu * 1000, resident_mib=resident_mib, false_downs=false_downs)
+    yield dict(sent=sent, received=received, cpu_ms=cpu * 1000, false_downs=false_downs, **memory)
 
 
 def kill(cluster, _options):

@@ -14,6 +14,7 @@
     allow(dead_code, unreachable_pub, unused_imports, reason = "only the membership uses some parts")
 )]
 
+mod allow;
 mod attributes;
 mod backoff;
 #[cfg(feature = "membership")]
@@ -58,6 +59,7 @@ mod view;
 #[cfg(feature = "serde")]
 pub use self::json::{Rfc3339, Rfc3339Option};
 pub use self::{
+    allow::{Allow, NetworkError},
     attributes::Attributes,
     backoff::Backoff,
     health::Health,

@@ -1,6 +1,13 @@
 //! [`Node`]: the description of a node, and its binary encoding.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    fmt,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::name::{NameError, NodeName, names};
 #[cfg(feature = "serde")]
@@ -18,6 +25,8 @@ pub const LIST_BYTES_MAX: usize = 1 << 30;
 const ADDED_BYTES_TYPICAL: usize = 256;
 
 const ADDRESS: &str = ".address";
+const CANDIDATE: &str = ".candidate";
+const DAEMON: &str = ".daemon";
 const FAILURE: &str = ".failure";
 const INCARNATION: &str = ".incarnation";
 const LEASE: &str = ".lease";
@@ -48,7 +57,8 @@ const UNAUTHENTICATED: &str = ".unauthenticated";
 /// ```
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
-/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address).
+/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address),
+/// `.daemon` (`IP:PORT`, a space and a topology name), `.candidate`, `.unauthenticated`.
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -170,7 +180,7 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
-    /// Sets the time for which a registry, or the list of a third node, still reports the node after its last renewal.
+    /// Sets the time for which a registry still reports the node after its last renewal.
     /// After a lost connection, only a report that follows this time allows an attempt to connect. The SDK sets it for
     /// registries.
     #[must_use]
@@ -190,6 +200,33 @@ impl Node {
     #[must_use]
     pub fn with_source(self, address: IpAddr) -> Self {
         self.with_entry(SOURCE, &address.to_string())
+    }
+
+    /// Sets the address of the failure detector that sent this heartbeat, and that daemon's name for the topology.
+    /// The local failure detector contacts it there, and asks it for its members.
+    #[must_use]
+    pub fn with_daemon(self, address: SocketAddr, topology: &str) -> Self {
+        self.with_entry(DAEMON, &format!("{address} {topology}"))
+    }
+
+    /// Returns the arguments of [`Node::with_daemon`].
+    #[must_use]
+    pub fn daemon(&self) -> Option<(SocketAddr, &str)> {
+        let (address, topology) = self.entry(DAEMON)?.split_once(' ')?;
+        Some((address.parse().ok()?, topology))
+    }
+
+    /// Marks a heartbeat in [`Changes::upserts`](crate::Changes::upserts) that may be a recording. It has no effect
+    /// until the failure detector at [`Node::daemon`] answers under this name.
+    #[must_use]
+    pub fn with_candidate(self) -> Self {
+        self.with_entry(CANDIDATE, "")
+    }
+
+    /// Whether the node has the mark of [`Node::with_candidate`].
+    #[must_use]
+    pub fn is_candidate(&self) -> bool {
+        self.has_entry(CANDIDATE)
     }
 
     /// Marks a heartbeat or a removal that any machine could have sent. It has no effect on a member that answers the
@@ -255,6 +292,21 @@ impl Node {
         self.with_entries(attributes.into_iter().map(|(key, value)| (unreserved(key), value)))
     }
 
+    /// Returns a copy with only the addresses for which `is_kept` returns `true`.
+    pub(crate) fn retain_addresses(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        self.retain_entries(|key, value| key != ADDRESS || is_kept(value))
+    }
+
+    fn retain_entries(&self, is_kept: impl Fn(&str, &str) -> bool) -> Self {
+        let kept = self.entries().filter(|(key, value)| is_kept(key, value));
+        Self::new(self.name.clone()).with_entries(kept.map(|(key, value)| (key.into(), value)))
+    }
+
+    /// Returns the last value of a key.
+    fn entry(&self, wanted: &str) -> Option<&str> {
+        Some(self.entries().filter(|(key, _)| *key == wanted).last()?.1)
+    }
+
     fn has_entry(&self, wanted: &str) -> bool {
         Entries::of(&self.entries).flatten().any(|(key, _)| key == wanted.as_bytes())
     }
@@ -300,15 +352,15 @@ impl Node {
     /// Returns the incarnation, if the source reports one.
     #[must_use]
     pub fn incarnation(&self) -> Option<u64> {
-        self.entries().filter(|(key, _)| *key == INCARNATION).last().and_then(|(_, value)| value.parse().ok())
+        self.entry(INCARNATION)?.parse().ok()
     }
 
     pub(crate) fn source(&self) -> Option<IpAddr> {
-        self.entries().find(|(key, _)| *key == SOURCE)?.1.parse().ok()
+        self.entry(SOURCE)?.parse().ok()
     }
 
     pub(crate) fn lease(&self) -> Option<Duration> {
-        self.entries().find(|(key, _)| *key == LEASE)?.1.parse().ok().map(Duration::from_millis)
+        self.entry(LEASE)?.parse().ok().map(Duration::from_millis)
     }
 
     /// Removes the result of [`Node::with_ttl`], which describes a report, and so is no change of the node.
@@ -322,9 +374,8 @@ impl Node {
     }
 
     fn take_entry(&mut self, taken: &str) -> Option<String> {
-        let value = self.entries().filter(|(key, _)| *key == taken).last()?.1.to_owned();
-        let others = self.entries().filter(|(key, _)| *key != taken).map(|(key, value)| (key.into(), value));
-        *self = Self::new(self.name.clone()).with_entries(others);
+        let value = self.entry(taken)?.to_owned();
+        *self = self.retain_entries(|key, _| key != taken);
         Some(value)
     }
 

@@ -27,6 +27,9 @@ pub struct TopologyStatus {
     /// Whether the strategy announces the local node, or lists it. A change of this value causes no event.
     #[cfg_attr(feature = "serde", serde(default))]
     pub includes_self: bool,
+    /// Whether one of the topology's seeds answers. It is absent if the topology has no seeds.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    pub seeds_answer: Option<bool>,
     /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. In a
     /// registry, a renewal of the entry counts as a heartbeat. A change of this value causes no event.
     pub heartbeat_timeout_ms: Option<u64>,

@@ -1,14 +1,12 @@
-//! Datagrams between daemons. The failure detector and gossip share this code.
+//! Datagrams between the failure detectors of two daemons.
 //!
-//! A recorded datagram must have no effect, and wall clocks cannot be trusted. So a sender first answers a
-//! challenge. Each further datagram has a counter, which a sliding window accepts once.
+//! A recorded datagram must have no effect, and wall clocks cannot be trusted. So two daemons begin with a
+//! handshake. Each further datagram has a counter, which a sliding window accepts once.
 //!
-//! - [`Sessions`] are for datagrams to one daemon. The challenge is a handshake, which gives keys to both sides.
-//! - [`Neighbours`] are for datagrams to all daemons, which have one key.
+//! - [`Sessions`] has the handshakes, and encrypts the messages.
 //! - [`SpareSocket`] sends while dead machines fill the buffer of a socket. Only this type does I/O.
 
 mod endpoint;
-mod neighbours;
 mod session;
 mod spare;
 mod version;
@@ -16,7 +14,6 @@ mod window;
 
 pub use self::{
     endpoint::{Endpoint, Transport},
-    neighbours::{Freshness, Header, Neighbours, ReplyTo},
     session::{Rejection, Sessions},
     spare::SpareSocket,
     version::Version,

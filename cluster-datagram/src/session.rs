@@ -119,6 +119,8 @@ struct Handshake {
     initiation: Vec<u8>,
     retry_at: Instant,
     waiting: VecDeque<Vec<u8>>,
+    /// Whether an initiation from the same address was ignored in favor of this one.
+    has_crossed: bool,
 }
 
 struct Response {
@@ -266,6 +268,14 @@ impl Sessions {
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
         let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
         match kind & !FROM_SPARE {
+            // A daemon dials its own port if it is one of its seeds, or shares its machine with a member. It gets
+            // its message back, and so finds out.
+            INITIATION if self.initiated.contains_key(&id) => {
+                return Ok(self
+                    .initiated
+                    .get_mut(&id)
+                    .and_then(|own| Some((own.to, own.waiting.pop_back()?))));
+            }
             INITIATION => self.handle_initiation(from, id, body, now)?,
             RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
@@ -326,7 +336,8 @@ impl Sessions {
             self.initiated_to.remove(&self.initiated.pop_first()?.1.to);
         }
         let waiting = VecDeque::new();
-        self.initiated.insert(id, Handshake { to, key, state, initiation, retry_at: now, waiting });
+        self.initiated
+            .insert(id, Handshake { to, key, state, initiation, retry_at: now, waiting, has_crossed: false });
         self.initiated_to.insert(to, id);
         Some(id)
     }
@@ -338,8 +349,15 @@ impl Sessions {
         body: &[u8],
         now: Instant,
     ) -> Result<(), Rejection> {
-        // A daemon that shares its machine with a member also probes its own port.
-        if self.initiated.contains_key(&id) {
+        // If both sides begin a handshake, only the one with the lower id is answered, which saves two key
+        // exchanges. Ours may not pass a NAT or a firewall, so a repeated initiation is always answered.
+        if let Some(own_id) = self.initiated_to.get(&from.endpoint)
+            && *own_id < id
+            && let Some(own) = self.initiated.get_mut(own_id)
+            && !own.has_crossed
+        {
+            own.has_crossed = true;
+            self.connect(from.endpoint, now);
             return Ok(());
         }
         if let Some(Response { session, port, datagram, .. }) =
@@ -429,6 +447,12 @@ impl Sessions {
         }
         if !is_replaced {
             self.route(from, id, now);
+            // The other side won't answer our own handshake, so its messages go out in this session.
+            if let Some(own) = self.initiated_to.remove(&from).and_then(|id| self.initiated.remove(&id)) {
+                for message in own.waiting {
+                    self.send(from, &message, now);
+                }
+            }
         }
         Ok((from, message))
     }

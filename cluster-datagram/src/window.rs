@@ -9,11 +9,6 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Creates a window that accepts only counters above this one.
-    pub(crate) fn after(counter: u64) -> Self {
-        Self { highest: counter, seen: u128::MAX }
-    }
-
     pub(crate) fn highest(self) -> u64 {
         self.highest
     }

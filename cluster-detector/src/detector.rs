@@ -12,7 +12,7 @@ use self::{broadcasts::Broadcasts, turns::Turns};
 use crate::{
     budget::Budget,
     digest::Digest,
-    message::{Body, Description, NodeId, ProbeResult, Target},
+    message::{Body, Description, Message, NodeId, ProbeResult, Target, TopologyTag},
     options::Options,
     output::Output,
     peer::Peer,
@@ -48,6 +48,7 @@ const FORMING_NEWCOMERS_MIN: usize = 3;
 pub struct Detector {
     pub(crate) options: Options,
     pub(crate) id: NodeId,
+    pub(crate) is_watcher: bool,
     local: Description,
     version: u64,
     pub(crate) peers: Peers,
@@ -58,6 +59,8 @@ pub struct Detector {
     unobserved_intervals: u32,
     /// Number of peers whose first ack has arrived in this interval.
     newcomers: usize,
+    /// Time of the last such ack.
+    newcomer_at: Instant,
     probes: BTreeMap<NodeId, Probe>,
     pub(crate) clock: PingClock,
     budget: Budget,
@@ -95,6 +98,7 @@ impl Detector {
         Self {
             options,
             id,
+            is_watcher: id == Description::of_watcher().id(),
             version: local.version(),
             local,
             peers: Peers::default(),
@@ -102,6 +106,7 @@ impl Detector {
             observed: BTreeSet::new(),
             unobserved_intervals: 0,
             newcomers: 0,
+            newcomer_at: now,
             probes: BTreeMap::new(),
             clock: PingClock::new(now, random.u64(..)),
             budget: Budget::default(),
@@ -126,6 +131,11 @@ impl Detector {
     #[must_use]
     pub fn name(&self) -> &NodeName {
         self.local.node.name()
+    }
+
+    /// Whether the local daemon has sent a message itself. All watchers have the same id, so the run decides.
+    pub(crate) fn is_own(&self, message: &Message) -> bool {
+        message.sender == self.id && message.revision.run == self.local.revision.run
     }
 
     /// Whether a member answers.
@@ -175,13 +185,25 @@ impl Detector {
 
     /// Changes the description of the local node, and sends it to all subscribers. The name must be the same.
     pub fn set_local(&mut self, mut local: Description, now: Instant) {
-        (local.revision, local.observer) = (self.local.revision, self.local.observer);
+        local.revision = self.local.revision;
+        local.observer = self.local.observer;
+        local.topologies.clone_from(&self.local.topologies);
         if local != self.local {
             local.revision.advance();
             (self.version, self.local) = (local.version(), local);
             self.broadcasts.add_description();
             self.send_description_copy();
             self.finish(now);
+        }
+    }
+
+    /// Changes the topologies in the local description. One copy is enough, because the revision in any later message
+    /// reveals a lost one.
+    pub(crate) fn set_topologies(&mut self, topologies: Option<&[TopologyTag]>) {
+        if self.local.topologies.as_deref() != topologies {
+            self.local.topologies = topologies.map(Vec::from);
+            self.local.revision.advance();
+            self.send_news(Body::Description(self.local.clone()));
         }
     }
 
@@ -197,11 +219,44 @@ impl Detector {
             self.probes.remove(&id);
             self.budget.enqueue(id);
         }
-        self.peers.update(id, |peer| peer.is_expected = is_expected);
+        self.peers.update(id, |peer| {
+            peer.is_expected = is_expected;
+            peer.is_listed = true;
+        });
         if is_expected {
             self.budget.expect(id);
         }
         self.finish(now);
+    }
+
+    /// Probes a node at an address that may be wrong or out of date. If there is a topology to `join`, the pings
+    /// introduce the local node.
+    pub(crate) fn probe_candidate(
+        &mut self,
+        name: &NodeName,
+        address: SocketAddr,
+        join: Option<&str>,
+        now: Instant,
+    ) {
+        let id = NodeId::of(name);
+        if self.peers.get(id).is_none() {
+            self.peers.locate(id, name, Location::at(address.ip()), now);
+            self.peers.update(id, |peer| peer.is_expected = true);
+        }
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        peer.joins.extend(join.map(str::to_owned).filter(|topology| !peer.joins.contains(topology)));
+        if peer.is_alive() {
+            // The node is a member of another topology, and this one needs an answer too.
+            self.confirm_member(name, now);
+        } else {
+            peer.route.suggest(address);
+            self.probe_again(id, now);
+        }
+    }
+
+    /// Whether the first probe of a peer, or any other, has not ended yet.
+    pub(crate) fn is_probing(&self, id: NodeId) -> bool {
+        self.probes.contains_key(&id) || self.peers.get(id).is_some_and(|peer| peer.liveness().is_none())
     }
 
     /// Marks a member that was just added as one that answered before the local daemon restarted. Until its

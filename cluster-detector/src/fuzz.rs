@@ -8,11 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::Node;
+use cluster_core::{Node, TopologyName};
 use cluster_datagram::{Endpoint, Sessions, Version};
 
 use crate::{
-    ConnectionTest, Description, Detector, Guard, Location, Message, Options, Output,
+    ConnectionTest, Description, Detector, Discovery, DiscoveryOptions, Guard, Location, Message, Options,
+    Output, Seed,
     message::{Ack, Body, Nack, Ping},
 };
 
@@ -20,6 +21,17 @@ const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)),
 /// Time between two datagrams.
 const STEP: Duration = Duration::from_millis(300);
 const DATAGRAMS_MAX: usize = 16;
+
+/// Returns the discovery of the topology `lan`, whose seed is the peer.
+fn discovery(now: Instant) -> Discovery {
+    let topology = TopologyName::try_new("lan").unwrap();
+    let options =
+        DiscoveryOptions { seeds_id: Some("peer".to_owned()), learns: true, ..DiscoveryOptions::default() };
+    let mut discovery = Discovery::default();
+    discovery.configure([(topology.clone(), options)].into(), now);
+    discovery.set_seeds(&topology, vec![Seed { ip: PEER.ip(), port: None }], now);
+    discovery
+}
 
 /// Passes datagrams to the detector of `me@h`, whose members are `a@h` and `b@h`.
 pub fn failure_detector(mut input: &[u8]) {
@@ -29,6 +41,7 @@ pub fn failure_detector(mut input: &[u8]) {
     let mut detector = Detector::new(options, Description::new(node, false), now);
     detector.set_member(a.name(), Location::at(PEER.ip()), false, now);
     detector.set_member(b.name(), Location::at(PEER.ip()), false, now);
+    let mut discovery = discovery(now);
     let mut guard = Guard::new(Duration::ZERO);
     let test = ConnectionTest {
         connected: vec![a.name().clone(), b.name().clone()],
@@ -55,10 +68,12 @@ pub fn failure_detector(mut input: &[u8]) {
                 number.0 = detector.clock.number(now).0.wrapping_sub(number.0);
             }
             guard.handle_message(&detector, from, &message, now);
+            discovery.handle_message(&mut detector, from, &message, now);
             detector.handle_message(from, message, now);
         }
         guard.request_dial(a.name(), false, now + STEP);
         guard.advance(&mut detector, now);
+        discovery.advance(&mut detector, now);
         now += STEP;
         detector.handle_timeout(now);
         guard.handle_test(&mut detector, Some(test.clone()), now);

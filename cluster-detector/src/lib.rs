@@ -1,5 +1,5 @@
-//! Failure detector between daemons, without I/O. Strategies supply the members, so it only decides which are
-//! dead. The terms are those of [SWIM] and [Lifeguard].
+//! Failure detector between daemons, without I/O. It decides which members are dead.
+//! The terms are those of [SWIM] and [Lifeguard].
 //!
 //! # States of a peer
 //!
@@ -44,7 +44,7 @@
 //!
 //! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
 //! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
-//! close the Erlang connections to a dead machine.
+//! close the Erlang connections to a dead machine, and [`Discovery`] to learn members from seeds.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
@@ -54,6 +54,7 @@
 mod budget;
 mod detector;
 mod digest;
+mod discovery;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod guard;
@@ -71,8 +72,9 @@ mod subscribers;
 
 pub use self::{
     detector::Detector,
+    discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, GuardOutput, Participation},
-    message::{DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
+    message::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     options::Options,
     output::{Output, SuspicionEvent},
     path_test::{PathTest, Paths},

@@ -15,8 +15,12 @@ use crate::{digest::Digest, ping_number::PingNumber};
 /// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
 /// failed check and for headers, also those of gossip.
 pub const DESCRIPTION_BYTES_MAX: usize = 700;
+/// Attribute of a node with the address of its failure detector, for a daemon behind NAT.
+pub const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Number of alerts, targets or opinions that fit in a datagram.
 pub(crate) const ITEMS_MAX: usize = 28;
+/// Number of topologies that fit in an ack, next to the largest description.
+pub(crate) const TAGS_MAX: usize = 5;
 
 /// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
 /// messages.
@@ -46,6 +50,21 @@ pub struct Description {
     /// Daemon that has to ping this one in each interval.
     #[n(5)]
     pub(crate) observer: Option<NodeId>,
+    /// The daemon's topologies. `None` if there are more than [`TAGS_MAX`].
+    #[n(6)]
+    pub(crate) topologies: Option<Vec<TopologyTag>>,
+}
+
+/// Short form of a topology. It lets other daemons notice that a node has moved to another cluster, or has dropped the
+/// topology, although it still answers their pings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub(crate) struct TopologyTag {
+    /// Hash of the topology's name.
+    #[n(0)]
+    pub(crate) name: u16,
+    /// Hash of its seeds.
+    #[n(1)]
+    pub(crate) seeds: u32,
 }
 
 /// Position of a description among those of one run of its daemon. Datagrams can overtake each other.
@@ -73,6 +92,76 @@ pub struct Message {
     /// `None` for a message of a later version.
     #[n(3)]
     pub(crate) body: Option<Body>,
+    /// The sender asks the receiver to make it a member.
+    #[n(4)]
+    pub(crate) join: Option<Box<Join>>,
+    /// Ping that travels with an ack, which saves a datagram in a first contact.
+    #[n(5)]
+    pub(crate) ping: Option<Ping>,
+}
+
+/// Introduction of a node to a daemon that may not know it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Join {
+    #[n(0)]
+    pub(crate) name: String,
+    /// The receiver's names for the topologies that the node belongs to.
+    #[n(1)]
+    pub(crate) topologies: Vec<String>,
+    /// Address of the sender, if NAT makes it differ from the source of its datagrams.
+    #[n(2)]
+    pub(crate) advertised: Option<SocketAddr>,
+}
+
+/// Request for the living members of a topology.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct MembersRequest {
+    /// The receiver's name for the topology.
+    #[n(0)]
+    pub(crate) topology: String,
+    /// The sender's name for it, which the reply needs.
+    #[n(1)]
+    pub(crate) reply_topology: String,
+    /// Digest of the members that the sender knows. If the receiver has the same ones, its reply is empty.
+    #[n(2)]
+    pub(crate) digest: Group,
+    /// Number of these members. It is 0 if the sender doesn't want to be asked in return.
+    #[n(3)]
+    pub(crate) count: u32,
+    /// Set if the receiver is a saved peer, and not a seed.
+    #[n(4)]
+    pub(crate) recall: Option<Recall>,
+}
+
+/// Conditions for answering a request that was sent to a saved peer. Its address may belong to another daemon by now, and
+/// the peer itself may have moved to another cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Recall {
+    /// The peer that the sender has saved.
+    #[n(0)]
+    pub(crate) peer: NodeId,
+    /// Hash of the seeds that the peer had then. A receiver with other seeds answers only if it has saved the sender
+    /// too, or if the sender is one of its seeds.
+    #[n(1)]
+    pub(crate) seeds: u32,
+}
+
+/// Some of the living members of a topology. A long list takes several of these messages.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Members {
+    /// The receiver's name for the topology.
+    #[n(0)]
+    pub(crate) topology: String,
+    /// The sender's name for it, or `None` if the sender has no such topology.
+    #[n(1)]
+    pub(crate) source: Option<String>,
+    /// Name of each member, and the address at which the sender reaches its daemon.
+    #[n(2)]
+    pub(crate) members: Vec<(String, SocketAddr)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -116,6 +205,10 @@ pub(crate) enum Body {
     /// News: the daemon of this node may be new, and then has no subscribers.
     #[n(12)]
     Started(#[n(0)] NodeId),
+    #[n(13)]
+    MembersRequest(#[n(0)] MembersRequest),
+    #[n(14)]
+    Members(#[n(0)] Members),
 }
 
 /// Request for an [`Ack`]. Unless it comes from a witness, it subscribes its sender to news.
@@ -262,6 +355,22 @@ pub(crate) enum Clearance {
 }
 
 impl Message {
+    pub(crate) fn new(sender: NodeId, incarnation: Option<u64>, revision: Revision, body: Body) -> Self {
+        Self { sender, incarnation, revision, body: Some(body), join: None, ping: None }
+    }
+
+    /// Returns one message that replaces an ack and a ping to the same daemon, if `self` and `other` are such a pair.
+    /// A join is left alone, because it may not fit next to a description.
+    pub(crate) fn combine(&self, other: &Self) -> Option<Self> {
+        match (&self.body, &other.body) {
+            (Some(Body::Ack(_)), Some(Body::Ping(ping))) if other.join.is_none() => {
+                Some(Self { ping: Some(*ping), ..self.clone() })
+            }
+            (Some(Body::Ping(_)), Some(Body::Ack(_))) => other.combine(self),
+            _ => None,
+        }
+    }
+
     /// Returns the message in CBOR.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -297,6 +406,13 @@ impl Group {
     }
 }
 
+impl TopologyTag {
+    #[expect(clippy::cast_possible_truncation, reason = "any part of a hash is a hash")]
+    pub(crate) fn new(name: &str, seeds: &str) -> Self {
+        Self { name: hash(name.as_bytes()) as u16, seeds: hash(seeds.as_bytes()) as u32 }
+    }
+}
+
 impl Revision {
     pub(crate) fn advance(&mut self) {
         self.number = self.number.saturating_add(1);
@@ -318,6 +434,7 @@ impl Description {
             is_guarded: false,
             revision: Revision::default(),
             observer: None,
+            topologies: None,
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
             match observer.and_then(|next| Some((next, peers.get(next)?))) {
                 Some((next, peer)) if peer.is_alive() && !peer.has_left => id = next,
                 // The first probe of the observer ends soon. More pings would only delay it.
-                Some((_, peer)) if peer.liveness().is_none() && peer.is_expected => break None,
+                Some((_, peer)) if peer.is_awaited() => break None,
                 _ => break Some(id),
             }
         };

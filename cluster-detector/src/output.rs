@@ -9,6 +9,7 @@ use crate::message::{Message, NodeId};
 
 /// Work that a [`Detector`](crate::Detector) requests.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all outputs are messages")]
 pub enum Output {
     /// Send a message to each of these addresses.
     Send(Vec<Endpoint>, Message),

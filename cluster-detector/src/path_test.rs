@@ -61,12 +61,7 @@ impl PathTest {
     pub fn messages(&self) -> Vec<(Endpoint, Message)> {
         let mut messages = Vec::new();
         let mut add = |address, transport, body| {
-            let message = Message {
-                sender: NodeId::ANONYMOUS,
-                incarnation: None,
-                revision: Revision::default(),
-                body: Some(body),
-            };
+            let message = Message::new(NodeId::ANONYMOUS, None, Revision::default(), body);
             messages.push((Endpoint { address, transport }, message));
         };
         let number = PingNumber::default();

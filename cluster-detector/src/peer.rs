@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cluster_core::{Liveness, NodeName, Observation, PortState, Suspicion};
 
 use crate::{
-    message::{Description, NodeId, ProbeResult, Revision},
+    message::{Description, NodeId, ProbeResult, Revision, TopologyTag},
     route::Route,
 };
 
@@ -50,6 +50,12 @@ pub(crate) struct Peer {
     pub(crate) is_reconnected: bool,
     /// Whether the member is up, for example by its heartbeats.
     pub(crate) is_expected: bool,
+    /// Whether the membership or the guard needs the peer. Otherwise, it is only a candidate.
+    pub(crate) is_listed: bool,
+    /// The peer's topologies that our pings ask to join, while it is a candidate.
+    pub(crate) joins: Vec<String>,
+    /// See [`Description::topologies`].
+    topologies: Option<Vec<TopologyTag>>,
     /// `None` until the first probe has ended.
     liveness: Option<Liveness>,
     /// Version of the description while the peer is alive, otherwise 0.
@@ -100,6 +106,9 @@ impl Peer {
             connection: ConnectionAge::Old,
             is_reconnected: false,
             is_expected: false,
+            is_listed: false,
+            joins: Vec::new(),
+            topologies: None,
             liveness: None,
             version: 0,
         }
@@ -115,6 +124,18 @@ impl Peer {
 
     pub(crate) fn is_alive(&self) -> bool {
         self.liveness == Some(Liveness::Alive)
+    }
+
+    /// Returns the hash of the peer's seeds for a topology, or `None` if it doesn't have the topology. A peer that names
+    /// no topologies may have any of them.
+    pub(crate) fn seeds(&self, topology: TopologyTag) -> Option<u32> {
+        let Some(tags) = &self.topologies else { return Some(0) };
+        tags.iter().find(|tag| tag.name == topology.name).map(|tag| tag.seeds)
+    }
+
+    /// Whether the first probe of a peer that will probably answer is still running.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.liveness.is_none() && self.is_expected
     }
 
     pub(crate) fn is_dead(&self) -> bool {
@@ -195,7 +216,9 @@ impl Peer {
         }
         let version = description.version();
         let is_new = self.confirm_from.take().is_some() || self.version != version;
-        let Description { node, outlives_daemon, is_frozen, is_guarded, revision, observer } = description;
+        let Description { node, outlives_daemon, is_frozen, is_guarded, revision, observer, topologies } =
+            description;
+        self.topologies = topologies;
         (self.revision, self.observer, self.is_frozen, self.is_guarded) =
             (revision, observer, is_frozen, is_guarded);
         (self.incarnation, self.has_left) = (node.incarnation().or(self.incarnation), node.has_left());

@@ -3,10 +3,7 @@
 //! The source of a datagram may be a temporary address of IPv6, or a mapping of a NAT that only one peer can use.
 //! So a peer is reached at its own address, and a source is only a further candidate.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    ops::Range,
-};
+use std::net::{IpAddr, SocketAddr};
 
 use cluster_datagram::{Endpoint, Transport};
 
@@ -15,6 +12,10 @@ use cluster_datagram::{Endpoint, Transport};
 pub const PORTS: u16 = 16;
 /// Number of these ports that a probe tries in one round.
 const PORTS_PER_ROUND: u16 = 4;
+/// Number of rounds that try all ports.
+const SEARCH_ROUNDS: u32 = (PORTS / PORTS_PER_ROUND) as u32;
+/// After the first search, one in this many pings of a silent peer searches again.
+const PINGS_PER_SEARCH: u32 = 16;
 /// Number of answers by TCP without any message by UDP, after which UDP counts as blocked.
 const TCP_ANSWERS_MAX: u8 = 4;
 
@@ -36,8 +37,8 @@ pub(crate) struct Route {
     source: Option<SocketAddr>,
     /// Number of its answers by TCP since then.
     tcp_answers: u8,
-    /// Remaining rounds of [`Search::Ports`] that the single pings of a silent peer use.
-    port_search: Range<u32>,
+    /// Number of single pings since the peer's machine was found running without its daemon.
+    port_search: Option<u32>,
 }
 
 /// Addresses that a ping goes to.
@@ -87,13 +88,26 @@ impl Route {
 
     /// Handles a silent peer whose machine runs. Usually its daemon has not started yet, so the search is slow.
     pub(crate) fn begin_port_search(&mut self) {
-        let steps = u32::from(PORTS / PORTS_PER_ROUND);
-        self.port_search = steps - 1..2 * steps - 1;
+        self.port_search = Some(0);
     }
 
-    /// Returns the search for the next single ping.
-    pub(crate) fn next_search(&mut self) -> Search {
-        self.port_search.next().map_or(Search::Addresses, |round| Search::Ports { round })
+    /// Returns the search for the next single ping. The daemon may start at any time, so the search never ends. It
+    /// slows down after its first pass, unless the peer `shares_machine` with another daemon.
+    pub(crate) fn next_search(&mut self, shares_machine: bool) -> Search {
+        let Some(pings) = &mut self.port_search else { return Search::Addresses };
+        *pings = pings.wrapping_add(1);
+        let distance = if shares_machine || *pings <= SEARCH_ROUNDS { 1 } else { PINGS_PER_SEARCH };
+        if pings.is_multiple_of(distance) {
+            // Round 3 has the first ports.
+            Search::Ports { round: *pings / distance + 2 }
+        } else {
+            Search::Addresses
+        }
+    }
+
+    /// Sets the address at which another daemon, or a heartbeat, has found the peer.
+    pub(crate) fn suggest(&mut self, address: SocketAddr) {
+        self.address = Some(address);
     }
 
     /// Replaces the location. Returns whether it has changed.
@@ -131,7 +145,7 @@ impl Route {
         is_in_doubt: bool,
         first_port: u16,
     ) -> Vec<SocketAddr> {
-        self.port_search = Range::default();
+        self.port_search = None;
         let is_other = self.rank(from.address, first_port) == Rank::Other;
         let is_usable = is_in_doubt || self.is_as_good(from.address, first_port);
         if !is_usable || self.address.replace(from.address) == self.address || !is_other {
@@ -152,8 +166,7 @@ impl Route {
             Search::None | Search::Addresses => {}
             Search::Ports { round } => {
                 // The first ports are the most likely ones, and the search usually begins in round 3.
-                let step = u16::try_from(round.wrapping_add(1) % u32::from(PORTS / PORTS_PER_ROUND))
-                    .unwrap_or_default();
+                let step = u16::try_from(round.wrapping_add(1) % SEARCH_ROUNDS).unwrap_or_default();
                 let first = first_port.saturating_add(step * PORTS_PER_ROUND);
                 ports.extend((0..PORTS_PER_ROUND).map(|offset| first.saturating_add(offset)));
             }

@@ -107,8 +107,8 @@ pub mod watch;
 
 pub use anyhow::{self, Error, Result};
 pub use cluster_core::{
-    Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, Node, NodeError, NodeList, NodeName, Now,
-    Reason, Report, View,
+    Allow, Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, NetworkError, Node, NodeError,
+    NodeList, NodeName, Now, Reason, Report, View,
 };
 pub use schemars;
 pub use serde;

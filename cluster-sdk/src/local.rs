@@ -48,6 +48,10 @@ pub struct LocalNode {
     /// be rare.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,
+    /// Port at which other daemons reach the failure detector, if the daemon runs one. Heartbeats can carry it: see
+    /// [`Node::with_daemon`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detector_port: Option<u16>,
 }
 
 /// Identity of the local node, reported by a connector with
@@ -143,6 +147,7 @@ impl Default for LocalNode {
             leaving: false,
             failure: None,
             monitored: false,
+            detector_port: None,
         }
     }
 }
@@ -158,6 +163,7 @@ impl LocalNode {
         with_leaving(leaving: bool),
         with_failure(failure: Option<String>),
         with_monitored(monitored: bool),
+        with_detector_port(detector_port: Option<u16>),
     }
 
     /// Returns the node that a strategy must announce now, with its incarnation. Returns `None` while it must

@@ -24,6 +24,9 @@ defmodule ClusterHost do
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Directory of plugin files. On Linux, build the release with `CLUSTER_HOST_LINKING=dynamic`. Default: none; without a program in this package, that of the installed program. |
 
+  With `seeds: true` in a topology, its nodes are only entry points, and the other members are learned from them. That needs
+  `failure_detector`, and the start waits for the learned members too.
+
   Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
   """
 

@@ -31,7 +31,7 @@
 }).
 %% Names of modules that are more similar differ in about one character.
 -define(SIMILARITY_MIN, 0.96).
--define(TOPOLOGY_KEYS, [strategy, config, connect, disconnect, list_nodes]).
+-define(TOPOLOGY_KEYS, [strategy, config, seeds, connect, disconnect, list_nodes]).
 %% A selector for all objects, because none has this label. cluster-host refuses an empty selector.
 -define(ALL_OBJECTS, <<"!cluster-host/never-set">>).
 

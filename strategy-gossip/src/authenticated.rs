@@ -10,9 +10,6 @@ use crate::gcm::GcmCipher;
 
 /// Size of the prefix in bytes.
 const PREFIX_BYTES: usize = 5;
-/// Bytes that protection adds to a message: prefix, nonce, header and tag.
-pub(crate) const OVERHEAD_BYTES: usize =
-    PREFIX_BYTES + GcmCipher::OVERHEAD_BYTES + cluster_datagram::Header::BYTES;
 
 /// First bytes of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +31,7 @@ impl Prefix {
     fn bytes(self) -> &'static [u8; PREFIX_BYTES] {
         match self {
             Self::Libcluster => b"LCAG\x01",
-            Self::Own => b"CHAG\x02",
+            Self::Own => b"CHAG\x03",
         }
     }
 

@@ -16,8 +16,6 @@ use sha2::{Digest, Sha256};
 const BLOCK_BYTES: usize = 16;
 /// Minimum size of an encrypted message: the IV and two blocks.
 const ENCRYPTED_BYTES_MIN: usize = 3 * BLOCK_BYTES;
-/// Maximum number of bytes that encryption adds to a message.
-pub(crate) const OVERHEAD_BYTES: usize = 2 * BLOCK_BYTES;
 
 /// Keys derived from one secret. The secret itself is not stored.
 pub(crate) struct Cipher {

@@ -1,7 +1,5 @@
 //! Options of the strategies `gossip` and `authenticated_gossip`.
 
-mod target;
-
 use std::{
     net::Ipv4Addr,
     num::{NonZeroU16, NonZeroU32},
@@ -10,17 +8,14 @@ use std::{
 };
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, LocalNode, Secret,
+    Allow, ConfigDuration, ConfigError, LocalNode, Secret,
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
     serde::Deserialize,
 };
 
-pub use self::target::{Target, TargetError};
-use crate::{allow::Network, record::record};
+use crate::record::record;
 
-/// Maximum number of entries of `unicast`.
-pub(crate) const UNICAST_MAX: usize = 64;
 /// Maximum number of multicast groups, and of secrets.
 const LIST_MAX: usize = 8;
 /// Minimum of `heartbeat_interval`. Shorter intervals would only cause load.
@@ -37,11 +32,12 @@ pub struct Config {
     /// one machine share it. Default 45892, as in libcluster.
     pub port: NonZeroU16,
     /// Address to bind to. On Linux, a socket that is bound to one address receives no multicast and no
-    /// broadcast, so this option is useful only with `unicast`. To choose an interface, set `multicast_if`.
+    /// broadcast, so you rarely want this option. To choose an interface, set `multicast_if`.
     /// Default 0.0.0.0.
     pub if_addr: Ipv4Addr,
     /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on
-    /// machines with several networks or without a default route. With 127.0.0.1 and no remote seed, other machines are ignored.
+    /// machines with several networks or without a default route. With 127.0.0.1, heartbeats of other
+    /// machines are ignored.
     /// Default: the interface of the routing table.
     pub multicast_if: Option<Ipv4Addr>,
     /// Multicast group that heartbeats are sent to and received from, or a list of groups. With
@@ -75,21 +71,18 @@ pub struct Config {
     /// Environment variable with the Erlang cookie, for `authenticated_gossip` without a `secret`. It
     /// replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,
-    /// Maximum difference from the clock of a node with libcluster, for `authenticated_gossip`. Its heartbeats
-    /// with an older or newer timestamp are ignored. The clocks of daemons may differ by any time. Default 30s,
-    /// as in libcluster.
+    /// Maximum difference from the clock of another node, for `authenticated_gossip`. Heartbeats with an older or
+    /// newer timestamp are ignored. If both daemons run the failure detector, their clocks may differ by any amount.
+    /// Default 30s, as in libcluster.
     pub max_clock_skew: ConfigDuration,
-    /// Seeds: addresses or DNS names of other nodes, for example "10.0.0.5" or "seed.example:45892". The
-    /// default port is `port`. This is for networks without multicast, such as most clouds. One running seed
-    /// is enough to join: the node learns the other addresses from it. Names are resolved every 30 s, to IPv4
-    /// addresses. Default: none. Not in libcluster.
-    pub unicast: Vec<Target>,
-    /// Port at which other nodes reach this one by unicast, if NAT changes `port`, as for a container with a
-    /// published port. It needs `unicast`. Default: `port`. Not in libcluster.
-    pub advertised_port: Option<NonZeroU16>,
+    /// Seeds: addresses or DNS names of other daemons, for example "10.0.0.5" or "seed.example:7950". Use them on
+    /// networks without multicast, such as most clouds. Seeds need the failure detector, and use only its port. One
+    /// running seed is enough to join, because the daemon learns the other members from it. Default: none. Not in
+    /// libcluster.
+    pub unicast: Vec<String>,
     /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so
     /// are nodes whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
-    pub allow: Option<Vec<Network>>,
+    pub allow: Option<Vec<String>>,
     /// Number of different node names that are accepted while the topology runs. A BEAM node never frees the
     /// memory of a name, so this limits the effect of invented names. Default 100000; in libcluster 10000.
     pub max_new_node_names: NonZeroU32,
@@ -126,7 +119,6 @@ impl Default for Config {
             cookie_env: None,
             max_clock_skew: DEFAULT_CLOCK_SKEW,
             unicast: Vec::new(),
-            advertised_port: None,
             allow: None,
             max_new_node_names: DEFAULT_NAMES,
             heartbeat_interval: ConfigDuration::from_secs(5),
@@ -161,14 +153,14 @@ impl Config {
         }]
     }
 
-    /// Whether the topology is meant for this machine only.
+    /// Whether heartbeats are meant for this machine only.
     pub(crate) fn is_loopback_only(&self) -> bool {
-        let is_local = |seed: &Target| {
-            seed.host == "localhost" || seed.host.parse().is_ok_and(|it: Ipv4Addr| it.is_loopback())
-        };
-        !self.broadcast_only
-            && self.multicast_if.is_some_and(|it| it.is_loopback())
-            && self.unicast.iter().all(is_local)
+        !self.broadcast_only && self.multicast_if.is_some_and(|it| it.is_loopback())
+    }
+
+    /// Returns the accepted networks. [`Config::errors`] has already refused invalid ones.
+    pub(crate) fn allow(&self) -> Allow {
+        Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
 
     /// Returns all errors that the types do not exclude.
@@ -209,17 +201,8 @@ impl Config {
         if let Some((option, message)) = self.cookie_error(kind) {
             error(option, message.to_owned());
         }
-        if self.unicast.len() > UNICAST_MAX {
-            let count = self.unicast.len();
-            error(
-                "unicast",
-                format!(
-                    "has {count} entries; write at most {UNICAST_MAX}: one name may resolve to many addresses"
-                ),
-            );
-        }
-        if self.advertised_port.is_some() && self.unicast.is_empty() {
-            error("advertised_port", "has no effect without seeds; set unicast too".to_owned());
+        if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
+            error("allow", invalid.to_string());
         }
         let (interval, timeout) = (self.heartbeat_interval, self.heartbeat_timeout);
         if interval.get() < INTERVAL_MIN {

@@ -5,24 +5,22 @@
 
 use std::{
     iter,
-    net::{Ipv4Addr, SocketAddrV4},
+    net::Ipv4Addr,
     time::{Duration, SystemTime},
 };
 
-use cluster_datagram::{Header, Neighbours};
 use cluster_sdk::{LocalNode, Now};
 
 use crate::{
     authenticated::{AuthenticatedCipher, Prefix},
     cipher::Cipher,
     config::Config,
-    message::{Content, Message},
-    protection::{Protection, Stamp},
+    protection::Protection,
     protocol::Protocol,
     runtime,
 };
 
-const PEER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), 45_892);
+const PEER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
 const SECRET: &str = "somepassword";
 /// Time since 1970 of the timestamps in the corpus.
 const START: Duration = Duration::from_secs(1_800_000_000);
@@ -38,38 +36,13 @@ pub fn gossip(input: &[u8]) {
     receive(start(Protection::gossip(&[SECRET.to_owned()])), variants);
 }
 
-/// Passes datagrams to a node of `authenticated_gossip`. Their bytes after a timestamp also arrive as messages of a
-/// daemon that has answered a challenge.
+/// Passes datagrams to a node of `authenticated_gossip`, also sealed for libcluster and for daemons.
 pub fn authenticated_gossip(input: &[u8]) {
-    let (cipher, protection) =
-        (AuthenticatedCipher::new(SECRET), Protection::authenticated_gossip(&[SECRET]));
-    let (mut protocol, now) = start(Protection::authenticated_gossip(&[SECRET]));
-    let mut daemon = Neighbours::new(2, now.instant);
-    let seal = |header: Header, message: &[u8]| {
-        let mut plain = Vec::new();
-        header.encode(&mut plain);
-        cipher.of(Prefix::Own).seal(&[&plain, message].concat())
-    };
-    let mut listening = Vec::new();
-    Message { content: Content::Listening, ..Message::of_libcluster("d@h".parse().unwrap()) }
-        .encode(&mut listening);
-    protocol.handle_datagram(now, PEER, &seal(daemon.next_header(), &listening));
-    let challenge = protocol.poll_transmit(now).remove(0).datagram;
-    let Some(Stamp::Header(challenge)) = protection.open(&challenge, &mut Vec::new()).unwrap().stamp else {
-        panic!("a challenge has a header")
-    };
-    daemon.receive(PEER, &challenge, STEP, now.instant);
-    let answer = seal(daemon.poll_transmit(now.instant).unwrap().1, &listening);
+    let cipher = AuthenticatedCipher::new(SECRET);
     let variants = datagrams(input).flat_map(|plain| {
-        let proven = seal(daemon.next_header(), plain.get(size_of::<u64>()..).unwrap_or_default());
-        [
-            plain.to_vec(),
-            cipher.of(Prefix::Own).seal(plain),
-            cipher.of(Prefix::Libcluster).seal(plain),
-            proven,
-        ]
+        [plain.to_vec(), cipher.of(Prefix::Own).seal(plain), cipher.of(Prefix::Libcluster).seal(plain)]
     });
-    receive((protocol, now), iter::once(answer).chain(variants));
+    receive(start(Protection::authenticated_gossip(&[SECRET])), variants);
 }
 
 fn datagrams(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -84,9 +57,9 @@ fn datagrams(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 fn start(protection: Protection) -> (Protocol, Now) {
     let now = Now { wall: SystemTime::UNIX_EPOCH + START, ..runtime::now() };
-    let mut protocol = Protocol::new(&Config::default(), 1, now);
+    let mut protocol = Protocol::new("lan", &Config::default(), 1, now);
     let local = LocalNode::default().with_cluster("shop".to_owned()).with_name("me@10.0.0.1".parse().ok());
-    protocol.set_local(local, now.instant);
+    protocol.set_local(local.with_detector_port(Some(7950)), now.instant);
     protocol.set_protection(protection, now.instant);
     (protocol, now)
 }

@@ -19,9 +19,6 @@ pub(crate) struct GcmCipher {
 }
 
 impl GcmCipher {
-    /// Bytes that a datagram has in addition to its header and its plaintext.
-    pub(crate) const OVERHEAD_BYTES: usize = NONCE_LEN + 16;
-
     /// Derives the keys. `header` begins each datagram. Protocols that share a secret need different values
     /// of `salt`.
     #[expect(clippy::expect_used, reason = "a derived key has 32 bytes, and the limit is 8,160")]

@@ -25,60 +25,37 @@ pub(crate) enum Problem {
     Silence,
     /// The daemon is a watcher, and has found no node.
     NoNode,
-    /// The entry of `unicast` with this index does not resolve.
-    Resolve(usize),
 }
 
 /// All current problems. A problem that only datagrams reveal ends if none of them has arrived for some time.
 #[derive(Debug, Default)]
-pub(crate) struct Problems {
-    shown: BTreeMap<Problem, (Reason, Option<Instant>)>,
-    /// Latest other reason of each problem, and its end. It replaces the shown reason when that reason ends.
-    waiting: BTreeMap<Problem, (Reason, Instant)>,
-}
+pub(crate) struct Problems(BTreeMap<Problem, (Reason, Option<Instant>)>);
 
 impl Problems {
     pub(crate) fn set(&mut self, problem: Problem, reason: impl Into<Reason>) {
-        self.shown.insert(problem, (reason.into(), None));
+        self.0.insert(problem, (reason.into(), None));
     }
 
     /// Sets a problem that ends by itself. If several nodes cause it, the first reason stays while it is
     /// renewed. Otherwise, each datagram would cause an event and a log line.
-    pub(crate) fn set_until(&mut self, problem: Problem, reason: impl Into<Reason>, end: Instant) {
-        let reason = reason.into();
-        if self.shown.get(&problem).is_some_and(|(shown, _)| *shown != reason) {
-            self.waiting.insert(problem, (reason, end));
-        } else {
-            self.shown.insert(problem, (reason, Some(end)));
+    pub(crate) fn set_until(&mut self, problem: Problem, reason: Reason, end: Instant) {
+        if self.0.get(&problem).is_none_or(|(shown, _)| *shown == reason) {
+            self.0.insert(problem, (reason, Some(end)));
         }
     }
 
     pub(crate) fn clear(&mut self, problem: Problem) {
-        self.shown.remove(&problem);
-        self.waiting.remove(&problem);
+        self.0.remove(&problem);
     }
 
     pub(crate) fn has(&self, problem: Problem) -> bool {
-        self.shown.contains_key(&problem)
+        self.0.contains_key(&problem)
     }
 
-    /// Removes the problems that have ended.
-    pub(crate) fn handle_timeout(&mut self, now: Instant) {
-        self.shown.retain(|_, (_, end)| end.is_none_or(|end| now < end));
-        self.waiting.retain(|_, (_, end)| now < *end);
-        for (problem, (reason, end)) in &self.waiting {
-            self.shown.entry(*problem).or_insert_with(|| (reason.clone(), Some(*end)));
-        }
-    }
-
-    /// Returns when the next problem ends.
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.shown.values().filter_map(|(_, end)| *end).min()
-    }
-
-    /// Returns all reasons together. `None` without a problem.
-    pub(crate) fn reason(&self) -> Option<Reason> {
-        Reason::join(self.shown.values().map(|(reason, _)| reason.clone()))
+    /// Removes the problems that have ended, and returns the reasons of the others together.
+    pub(crate) fn reason(&mut self, now: Instant) -> Option<Reason> {
+        self.0.retain(|_, (_, end)| end.is_none_or(|end| now < end));
+        Reason::join(self.0.values().map(|(reason, _)| reason.clone()))
     }
 }
 
@@ -89,18 +66,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_are_shown_together_until_they_end() {
+    fn the_first_reason_stays_while_it_is_renewed_and_then_ends() {
+        let start = crate::runtime::now().instant;
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut problems = Problems::default();
+        problems.set_until(Problem::Clock, "a".into(), at(10));
+        problems.set_until(Problem::Clock, "b".into(), at(30));
+        problems.set_until(Problem::Clock, "a".into(), at(20));
+        assert_eq!(problems.reason(at(19)), Some("a".into()));
+        assert_eq!(problems.reason(at(20)), None);
+    }
+
+    #[test]
+    fn all_problems_are_shown_until_they_are_cleared() {
         let now = crate::runtime::now().instant;
-        let mut health = Problems::default();
-        assert_eq!(health.reason(), None);
-        health.set(Problem::Resolve(1), "b");
-        health.set_until(Problem::Secret, "a", now + Duration::from_secs(1));
-        assert_eq!(health.reason(), Some("a; b".into()));
-        assert_eq!(health.poll_timeout(), Some(now + Duration::from_secs(1)));
-        health.handle_timeout(now + Duration::from_secs(1));
-        assert!(!health.has(Problem::Secret));
-        assert_eq!(health.reason(), Some("b".into()));
-        health.clear(Problem::Resolve(1));
-        assert_eq!((health.reason(), health.poll_timeout()), (None, None));
+        let mut problems = Problems::default();
+        problems.set(Problem::Silence, "second");
+        problems.set(Problem::Secret, "first");
+        assert_eq!(problems.reason(now).unwrap().message(), "first; second");
+        problems.clear(Problem::Secret);
+        assert_eq!(problems.reason(now).unwrap().message(), "second");
     }
 }

@@ -8,15 +8,14 @@
 //! In addition to libcluster:
 //!
 //! - A node announces its cluster, incarnation, addresses and attributes, and when it leaves.
-//! - A new node receives the complete member list immediately.
-//! - Without multicast, one seed is enough to join.
+//! - Running nodes answer a new one immediately.
 //! - Nodes without heartbeats are `down`.
-//! - Between daemons, `authenticated_gossip` needs no clocks: see [`cluster_datagram::Neighbours`].
+//! - A heartbeat names the port of the sender's failure detector. Everything else that daemons tell each other,
+//!   including the member lists of seeds, travels over the failure detector's sessions and not through this plugin.
 //!
 //! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles
 //! datagrams without I/O, and `runtime.rs` has the sockets.
 
-mod allow;
 mod authenticated;
 mod cipher;
 mod config;
@@ -35,8 +34,7 @@ mod record;
 mod runtime;
 mod timestamps;
 
-pub use allow::{Network, NetworkError};
-pub use config::{Config, Target, TargetError};
+pub use config::Config;
 
 use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, export_plugin};
 

@@ -4,9 +4,6 @@ use std::io;
 
 use socket2::Socket;
 
-/// Whether loopback carries broadcast, and the last socket of a shared port receives its unicast.
-pub(crate) const CAN_RELAY: bool = cfg!(target_os = "linux");
-
 /// Lets several nodes of one machine bind the same port. Each of them receives multicast and broadcast.
 pub(crate) fn share_port(socket: &Socket) -> io::Result<()> {
     socket.set_reuse_address(true)?;

@@ -1,27 +1,24 @@
 //! Encoding of datagrams: messages with their encryption and authentication.
 //!
 //! ```text
-//! gossip                  "heartbeat::" | message
-//! gossip with a secret    16 bytes IV | AES-256-CBC of "heartbeat::" | message | padding (PKCS#7)
-//! authenticated_gossip    "CHAG" 02 | 12 bytes nonce | AES-256-GCM of header | message
+//! gossip                  message
+//! gossip with a secret    16 bytes IV | AES-256-CBC of message | padding (PKCS#7)
+//! authenticated_gossip    "CHAG" 03 | 12 bytes nonce | AES-256-GCM of timestamp | message
 //!                         "LCAG" 01 | 12 bytes nonce | AES-256-GCM of timestamp | name        for libcluster
 //! ```
 //!
 //! The first two are the formats of libcluster's `Gossip`, and the last one is that of its
 //! `AuthenticatedGossip`. See [`crate::message`] for the messages, [`crate::cipher`] and
-//! [`crate::authenticated`] for the encryption, and [`Header`] for the protection against replay.
-
-pub(crate) use cluster_datagram::DATAGRAM_BYTES_MAX;
-use cluster_datagram::Header;
+//! [`crate::authenticated`] for the encryption, and [`crate::timestamps`] for the protection against replay.
 
 use crate::{
     authenticated::{AuthenticatedCipher, Prefix},
     cipher::{Cipher, looks_encrypted},
-    message::{Content, Message},
+    message::{Content, DAEMON_PREFIX, LIBCLUSTER_PREFIX, Message},
 };
 
-/// First bytes of a message of `gossip`.
-pub(crate) const PREFIX: &[u8] = b"heartbeat::";
+/// Maximum size of a datagram. It fits in one packet on every common network.
+pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_200;
 
 /// Encryption and authentication of the datagrams of a topology.
 #[derive(Debug)]
@@ -41,17 +38,8 @@ enum Ciphers {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Opened<'a> {
     pub(crate) message: Message<'a>,
-    /// `None` unless the message is authenticated.
-    pub(crate) stamp: Option<Stamp>,
-}
-
-/// Part of a datagram that makes it unique.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stamp {
-    /// Time in milliseconds since 1970, for the formats of libcluster.
-    Time(u64),
-    /// Counter and challenges, for `authenticated_gossip` between daemons.
-    Header(Header),
+    /// When the message was sent, in milliseconds since 1970. Only authenticated messages have a timestamp.
+    pub(crate) timestamp: Option<u64>,
 }
 
 /// Format of a datagram, which can be recognised without a secret.
@@ -65,7 +53,7 @@ pub(crate) enum Format {
 
 impl Format {
     pub(crate) fn of(datagram: &[u8]) -> Self {
-        if datagram.starts_with(PREFIX) {
+        if datagram.starts_with(LIBCLUSTER_PREFIX) || datagram.starts_with(DAEMON_PREFIX) {
             Self::Plain
         } else if Prefix::of(datagram).is_some() {
             Self::Authenticated
@@ -103,8 +91,8 @@ impl Protection {
         }
         match &self.0 {
             Ciphers::None => {
-                let (message, rest) = Message::split(datagram.strip_prefix(PREFIX)?)?;
-                rest.is_empty().then_some(Opened { message, stamp: None })
+                let (message, rest) = Message::split(datagram)?;
+                rest.is_empty().then_some(Opened { message, timestamp: None })
             }
             Ciphers::Encrypted(ciphers) => {
                 let mut is_read = |cipher: &Cipher| {
@@ -113,72 +101,54 @@ impl Protection {
                 if !ciphers.iter().any(&mut is_read) {
                     return None;
                 }
-                padded(buffer).map(|message| Opened { message, stamp: None })
+                padded(buffer).map(|message| Opened { message, timestamp: None })
             }
             Ciphers::Authenticated(ciphers) => {
                 let prefix = Prefix::of(datagram)?;
                 let mut opened =
                     ciphers.iter().filter(|cipher| cipher.of(prefix).open(datagram, buffer).is_some());
                 let cipher = opened.next()?;
+                let (timestamp, content) = buffer.split_first_chunk()?;
+                let timestamp = Some(u64::from_be_bytes(*timestamp));
                 if prefix == Prefix::Own {
-                    let (header, content) = Header::split(buffer)?;
-                    let (message, _) = Message::split(content).filter(|(_, rest)| rest.is_empty())?;
-                    return Some(Opened { message, stamp: Some(Stamp::Header(header)) });
+                    let (message, rest) = Message::split(content)?;
+                    return rest.is_empty().then_some(Opened { message, timestamp });
                 }
-                let (timestamp, name) = buffer.split_first_chunk()?;
-                let mut message = Message::of_libcluster(str::from_utf8(name).ok()?.parse().ok()?);
-                if cipher.of(prefix).has_derived_nonce(datagram, buffer) {
-                    message.content = Content::ForLibcluster;
-                }
-                Some(Opened { message, stamp: Some(Stamp::Time(u64::from_be_bytes(*timestamp))) })
+                let is_copy = cipher.of(prefix).has_derived_nonce(datagram, buffer);
+                let message = Message::of_libcluster(str::from_utf8(content).ok()?, is_copy)?;
+                Some(Opened { message, timestamp })
             }
         }
     }
 
-    /// Whether messages between daemons have a [`Stamp::Header`].
+    /// Whether a message that can be opened proves that its sender has the secret.
     pub(crate) fn is_authenticated(&self) -> bool {
         matches!(self.0, Ciphers::Authenticated(_))
     }
 
-    /// Encodes a message. Each message needs a different stamp. With a time, `authenticated_gossip` sends only
-    /// the name, for libcluster.
-    pub(crate) fn seal(&self, message: &Message<'_>, stamp: Stamp) -> Vec<u8> {
-        let encode = |mut plain: Vec<u8>| {
-            message.encode(&mut plain);
-            plain
-        };
-        let sealed = match (&self.0, stamp) {
-            (Ciphers::None, _) => Some(encode(PREFIX.to_vec())),
-            (Ciphers::Encrypted(ciphers), Stamp::Time(time)) => {
-                ciphers.first().map(|cipher| cipher.encrypt(&encode(PREFIX.to_vec()), time))
+    /// Encodes a message. Each message needs a different timestamp.
+    pub(crate) fn seal(&self, message: &Message<'_>, timestamp: u64) -> Vec<u8> {
+        let sealed = match &self.0 {
+            Ciphers::None => Some(message.encode()),
+            Ciphers::Encrypted(ciphers) => {
+                ciphers.first().map(|cipher| cipher.encrypt(&message.encode(), timestamp))
             }
-            (Ciphers::Encrypted(_), Stamp::Header(_)) => None,
-            (Ciphers::Authenticated(ciphers), Stamp::Time(time)) => {
-                let plain = [&time.to_be_bytes(), message.sender.as_str().as_bytes()].concat();
-                ciphers.first().map(|cipher| cipher.of(Prefix::Libcluster).seal(&plain))
-            }
-            (Ciphers::Authenticated(ciphers), Stamp::Header(header)) => {
-                let mut plain = Vec::new();
-                header.encode(&mut plain);
-                ciphers.first().map(|cipher| cipher.of(Prefix::Own).seal(&encode(plain)))
+            Ciphers::Authenticated(ciphers) => {
+                let (prefix, content) = match message.content {
+                    Content::ForLibcluster => (Prefix::Libcluster, message.sender.as_str().into()),
+                    _ => (Prefix::Own, message.encode()),
+                };
+                let plain = [&timestamp.to_be_bytes()[..], &content].concat();
+                ciphers.first().map(|cipher| cipher.of(prefix).seal(&plain))
             }
         };
         sealed.unwrap_or_default()
-    }
-
-    /// Encodes a message between daemons, with any stamp.
-    #[cfg(test)]
-    pub(crate) fn seal_any(&self, message: &Message<'_>, time: u64) -> Vec<u8> {
-        self.seal(
-            message,
-            if self.is_authenticated() { Stamp::Header(Header::default()) } else { Stamp::Time(time) },
-        )
     }
 }
 
 /// Reads a decrypted message with its padding.
 fn padded(plain: &[u8]) -> Option<Message<'_>> {
-    let (message, rest) = Message::split(plain.strip_prefix(PREFIX)?)?;
+    let (message, rest) = Message::split(plain)?;
     let is_padding =
         (1..=16).contains(&rest.len()) && rest.iter().all(|byte| usize::from(*byte) == rest.len());
     is_padding.then_some(message)

@@ -1,36 +1,18 @@
 //! Description of the local node in its heartbeats.
 
-use std::{num::NonZeroU16, time::Duration};
+use cluster_sdk::{LocalNode, Node};
 
-use cluster_sdk::{LocalNode, Node, NodeName};
+/// Room in a datagram for the name, the cluster, the addresses and the attributes. The rest is for the other fields
+/// of a heartbeat, including the longest topology name, and for the encryption.
+const RECORD_BYTES_MAX: usize = 1_020;
 
-use crate::{
-    authenticated, cipher,
-    message::{Content, Heartbeat, Message},
-    protection::{DATAGRAM_BYTES_MAX, PREFIX},
-};
-
-/// Error: the heartbeat does not fit in a datagram. The message contains the parts that can be shortened.
+/// Error: the heartbeat does not fit in a datagram.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the heartbeat would have {bytes} bytes, but a datagram has at most {DATAGRAM_BYTES_MAX}: the name takes \
-     {name}, the name of the cluster {cluster}, addresses {addresses}, attributes {attributes}{largest}; shorten \
-     them under [node]"
+    "the name, the cluster, the addresses and the attributes need {0} bytes, but a heartbeat has room for \
+     {RECORD_BYTES_MAX}; shorten them under [node]"
 )]
-pub(crate) struct TooLarge {
-    bytes: usize,
-    name: usize,
-    cluster: usize,
-    addresses: usize,
-    attributes: usize,
-    /// Description of the largest attribute, if there is one.
-    largest: String,
-}
-
-/// Returns the maximum number of bytes that protection adds to a message.
-pub(crate) fn protection_bytes_max() -> usize {
-    (PREFIX.len() + cipher::OVERHEAD_BYTES).max(authenticated::OVERHEAD_BYTES)
-}
+pub(crate) struct TooLarge(usize);
 
 /// Returns the description of the local node, or `None` if it has no name.
 ///
@@ -38,78 +20,42 @@ pub(crate) fn protection_bytes_max() -> usize {
 /// [`TooLarge`] if the heartbeat would not fit in a datagram.
 pub(crate) fn record(local: &LocalNode) -> Result<Option<Node>, TooLarge> {
     let Some(node) = local.description() else { return Ok(None) };
-    let mut encoded = Vec::new();
-    if let Some(message) = Message::of(local, largest_heartbeat(node.clone())) {
-        message.encode(&mut encoded);
-    }
-    let bytes = encoded.len() + protection_bytes_max();
-    if bytes > DATAGRAM_BYTES_MAX { Err(TooLarge::new(local, node.name(), bytes)) } else { Ok(Some(node)) }
-}
-
-fn largest_heartbeat(node: Node) -> Content<'static> {
-    let (interval, port) = (Some(Duration::MAX), NonZeroU16::new(1));
-    Content::Heartbeat(Heartbeat {
-        node,
-        interval,
-        members: u32::MAX,
-        port,
-        monitored: true,
-        newest: Some(u64::MAX),
-    })
-}
-
-impl TooLarge {
-    fn new(local: &LocalNode, name: &NodeName, bytes: usize) -> Self {
-        let size = |(key, value): (&String, &String)| key.len() + value.len();
-        let largest = local.attributes.iter().max_by_key(|entry| size(*entry));
-        Self {
-            bytes,
-            name: name.as_str().len(),
-            cluster: local.cluster.len(),
-            addresses: local.addresses.iter().map(String::len).sum(),
-            attributes: local.attributes.iter().map(size).sum(),
-            largest: largest
-                .map(|entry| format!(" (`{}` alone {})", entry.0, size(entry)))
-                .unwrap_or_default(),
-        }
-    }
+    let bytes = node.name().as_str().len() + local.cluster.len() + node.entry_bytes().len();
+    if bytes > RECORD_BYTES_MAX { Err(TooLarge(bytes)) } else { Ok(Some(node)) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protection::Protection;
+    use crate::{
+        message::{Content, Message, Sender},
+        protection::{DATAGRAM_BYTES_MAX, Protection},
+    };
 
     fn local(attribute_bytes: usize) -> LocalNode {
-        let name: NodeName = "app@10.0.0.7".parse().unwrap();
         LocalNode::default()
-            .with_cluster("blue".to_owned())
-            .with_name(Some(name))
-            .with_addresses(vec!["10.0.0.7:9000".to_owned()])
-            .with_attributes(
-                [("zone", "eu-1".to_owned()), ("notes", "x".repeat(attribute_bytes))]
-                    .map(|(key, value)| (key.to_owned(), value))
-                    .into(),
-            )
+            .with_cluster("c".repeat(300))
+            .with_name(format!("{}@h", "ä".repeat(200)).parse().ok())
+            .with_incarnation(u64::MAX)
+            .with_attributes([("zone".to_owned(), "x".repeat(attribute_bytes))].into())
     }
 
     #[test]
-    fn a_heartbeat_that_is_too_large_is_rejected() {
-        let largest = (0..).map(local).take_while(|local| record(local).is_ok());
-        let local_node = largest.last().unwrap();
-        let node = record(&local_node).unwrap().unwrap();
-        let message = Message::of(&local_node, largest_heartbeat(node)).unwrap();
-        for (protection, spare) in [
-            (Protection::gossip(&["s".to_owned()]), 48),
-            (Protection::authenticated_gossip(&["s".to_owned()]), 0),
-        ] {
-            let bytes = protection.seal_any(&message, 1).len();
-            assert!((DATAGRAM_BYTES_MAX - spare..=DATAGRAM_BYTES_MAX).contains(&bytes), "{bytes}");
+    fn the_largest_accepted_heartbeat_fits_in_a_datagram() {
+        let largest = (0..).map(local).take_while(|local| record(local).is_ok()).last().unwrap();
+        let node = record(&largest).unwrap().unwrap();
+        let topology = "t".repeat(64);
+        let sender =
+            Sender { interval_ms: u32::MAX, detector: Some((u16::MAX, &topology)), ..Sender::default() };
+        let message = Message::of(&largest, node.name().clone(), Content::Heartbeat(node, Some(sender)));
+        for protection in [Protection::gossip(&["s"]), Protection::authenticated_gossip(&["s"])] {
+            assert!(protection.seal(&message, 1).len() <= DATAGRAM_BYTES_MAX);
         }
-        assert_eq!(
-            record(&local(1_500)).unwrap_err().to_string(),
-            "the heartbeat would have 1798 bytes, but a datagram has at most 1200: the name takes 12, the name of \
-             the cluster 4, addresses 13, attributes 1513 (`notes` alone 1505); shorten them under [node]"
-        );
+    }
+
+    #[test]
+    fn a_larger_node_is_an_error_with_the_fix() {
+        let error = record(&local(1_000)).unwrap_err().to_string();
+        assert!(error.ends_with("a heartbeat has room for 1020; shorten them under [node]"), "{error}");
     }
 }

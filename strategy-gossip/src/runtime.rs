@@ -1,12 +1,10 @@
 //! Runs a topology. Only this module uses the clock, sockets and tasks.
 //!
-//! One task handles all events. Only names are resolved in other tasks. During a flood, the task receives one
+//! One task handles all events. During a flood, the task receives one
 //! batch of datagrams at a time. Between batches, it handles deadlines and the request to stop.
 
 mod clock;
 pub(crate) mod diagnosis;
-mod relay;
-mod resolver;
 mod secrets;
 mod session;
 mod socket;
@@ -18,7 +16,7 @@ use cluster_sdk::{Context, Result, StopReason, View};
 use tokio::{task::yield_now, time::sleep_until};
 
 pub(crate) use self::clock::now;
-use self::{resolver::Resolver, session::RunningTopology};
+use self::session::RunningTopology;
 use crate::config::{Config, StrategyKind};
 
 /// Runs until the topology stops.
@@ -27,7 +25,6 @@ pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Re
     // No heartbeat has arrived yet. Nodes that were members before a restart have one time-out to send a
     // heartbeat.
     ctx.report(View::partial([]).with_ttl(config.heartbeat_timeout.get()))?;
-    let mut resolver = Resolver::new(&config.unicast, config.port);
     let mut session = RunningTopology::new(config, kind, ctx.clone(), now());
     loop {
         let due = session.handle_timeouts(now());
@@ -40,7 +37,6 @@ pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Re
                 return Ok(());
             }
             () = ctx.local_changed() => session.handle_local(now().instant),
-            answer = resolver.next() => session.handle_answer(now().instant, answer),
             () = sleep_until(due.into()) => {}
             ready = session.transport.ready() => match ready {
                 Ok(()) => {

@@ -1,5 +1,4 @@
-//! Timestamps of libcluster's `AuthenticatedGossip`, its protection against recorded heartbeats. Daemons do not use
-//! them for each other.
+//! Timestamps of `authenticated_gossip`, which protect against recorded heartbeats in the same way as libcluster.
 
 use std::{
     collections::HashMap,
@@ -29,13 +28,13 @@ pub(crate) struct ReplayGuard<K> {
 }
 
 /// Why a timestamp is rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReplayError {
-    /// The datagram has already arrived, or is older than another one that has arrived.
-    #[error("the datagram is not newer than an earlier one")]
+    /// The datagram has just arrived once before, as it does with two multicast groups.
     Duplicate,
+    /// The datagram is older than another one of its sender, or than the start of the receiver.
+    Late,
     /// The timestamp differs too much from the clock.
-    #[error("the clock of the sender differs too much")]
     ClockSkew,
 }
 
@@ -59,7 +58,7 @@ impl<K: Eq + Hash> ReplayGuard<K> {
     /// Checks and records the timestamp of an authenticated datagram.
     ///
     /// # Errors
-    /// [`ReplayError`]. With 20,000 senders, a datagram of a further one counts as a duplicate.
+    /// [`ReplayError`]. With 20,000 senders, a datagram of a further one counts as late.
     pub(crate) fn check(&mut self, sender: K, sent_at: u64, now: SystemTime) -> Result<(), ReplayError> {
         let now = timestamp(now);
         if sent_at.abs_diff(now) > self.clock_skew_max_ms {
@@ -72,11 +71,12 @@ impl<K: Eq + Hash> ReplayGuard<K> {
             self.latest.retain(|_, latest| now.abs_diff(*latest) <= self.clock_skew_max_ms);
         }
         let is_new = match self.latest.get(&sender) {
+            Some(latest) if sent_at == *latest => return Err(ReplayError::Duplicate),
             Some(latest) => sent_at > *latest,
             None => self.latest.len() < SENDERS_MAX,
         };
         if !is_new || sent_at.saturating_add(BEFORE_START_MAX_MS) < self.started_at {
-            return Err(ReplayError::Duplicate);
+            return Err(ReplayError::Late);
         }
         self.latest.insert(sender, sent_at);
         Ok(())
@@ -107,10 +107,10 @@ mod tests {
         let start = UNIX_EPOCH + MS * 1_000_000;
         let mut guard = ReplayGuard::new(Duration::from_secs(30), start);
         let mut check = |sender, sent_at, ms| guard.check(sender, sent_at, start + MS * ms);
-        assert_eq!(check('a', 998_999, 0), Err(ReplayError::Duplicate), "sent before the start");
+        assert_eq!(check('a', 998_999, 0), Err(ReplayError::Late), "sent before the start");
         assert_eq!(check('a', 1_000_005, 0), Ok(()));
         assert_eq!(check('a', 1_000_005, 1), Err(ReplayError::Duplicate));
-        assert_eq!(check('a', 1_000_004, 1), Err(ReplayError::Duplicate));
+        assert_eq!(check('a', 1_000_004, 1), Err(ReplayError::Late));
         assert_eq!(check('b', 1_000_004, 1), Ok(()));
         assert_eq!(check('a', 1_030_002, 1), Err(ReplayError::ClockSkew));
         assert_eq!(check('a', 1_030_001, 1), Ok(()));

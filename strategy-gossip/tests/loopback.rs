@@ -170,7 +170,10 @@ fn libcluster_does_not_connect_to_a_leaving_node() {
     host.stop().unwrap();
     net.send(b"end");
     let contains = |datagram: &[u8], text: &[u8]| datagram.windows(text.len()).any(|part| part == text);
-    next_datagram(&receiver, |datagram| contains(datagram, b"leaving"));
+    // A CBOR map whose first field is the kind of a leave message.
+    next_datagram(&receiver, |datagram| {
+        datagram.strip_prefix(b"cluster-host::").is_some_and(|map| map.get(1..3) == Some(&[0, 1]))
+    });
     // The key for which every version of libcluster looks.
     next_datagram(&receiver, |datagram| {
         assert!(!contains(datagram, b"\x04node"), "{}", datagram.escape_ascii());
@@ -321,20 +324,6 @@ fn nodes_with_another_secret_or_cluster_are_counted_and_ignored() {
     .unwrap();
 }
 
-/// One node uses the address of the other, and the other one uses a DNS name.
-#[test]
-fn nodes_find_each_other_by_unicast() {
-    let net = Net::new(5);
-    let ports = [free_port(), free_port()];
-    let seed = |port| vec![format!("localhost:{port}"), format!("127.0.0.1:{port}")];
-    let [a, b] = [("a@127.0.0.1", 0), ("b@127.0.0.1", 1)].map(|(name, at)| {
-        let net = net.with("port", json!(ports[at])).with("unicast", json!([seed(ports[1 - at])[at]]));
-        net.start(node(name, 1))
-    });
-    wait_for_node(&a, "b@127.0.0.1");
-    wait_for_node(&b, "a@127.0.0.1");
-}
-
 #[test]
 fn nodes_find_each_other_during_a_flood_of_junk() {
     // The receive buffers are often full, so any single heartbeat can be lost.
@@ -483,4 +472,19 @@ fn authenticated_heartbeats_are_accepted_once() {
     net.send(&heartbeat);
     counts(&host, "datagrams_duplicate", 1);
     counts(&other, "datagrams_unreadable", 2);
+}
+
+#[test]
+fn a_wrong_clock_is_reported_with_a_fix() {
+    let net = Net::new(5).with("secret", json!("secret"));
+    let host = net.start_authenticated(node("a@127.0.0.1", 1));
+    counts(&host, "datagrams_own", 1);
+    net.send(&libcluster::authenticated_heartbeat_at("c@127.0.0.1", "secret", 1_000));
+    let reason = host.wait_for_status(|status| status.reason.is_some()).unwrap().reason.unwrap();
+    assert_eq!(reason.message(), "heartbeats from 127.0.0.1 are ignored: its clock differs by more than 30s");
+    assert_eq!(
+        reason.help(),
+        Some("synchronize the clocks with NTP, or run the failure detector on both nodes")
+    );
+    assert!(host.reports().iter().all(|report| changes(report).upserts.is_empty()));
 }

@@ -4,6 +4,7 @@
 //! | a known node … | becomes |
 //! |---|---|
 //! | is reported | `Confirmed` |
+//! | answers the failure detector, after it was learned from a seed | `Confirmed`, until it stops answering |
 //! | is missing from a complete answer | `Missing`; if it was leaving or not ready, it has left |
 //! | is not reported again within its time to live | `Silent` |
 //! | was known before the daemon restarted | `Restored` |
@@ -12,13 +13,15 @@
 //! The membership decides what follows for the member, and when a topology removes it.
 
 mod departure;
+mod learning;
 mod prune;
 mod report;
 mod reported_node;
 mod topology;
 
 pub use self::{
-    prune::PrunePolicy, report::ReportRefused, reported_node::FORGET_AFTER, topology::TopologySpec,
+    learning::SeedEvent, prune::PrunePolicy, report::ReportRefused, reported_node::FORGET_AFTER,
+    topology::TopologySpec,
 };
 pub(crate) use self::{
     report::Living,

@@ -85,18 +85,34 @@ impl Topology {
             Report::Apply(changes) => self.handle_changes(&changes, local, living, now),
         };
         self.refusal = match &accepted {
-            Ok(Accepted { refused: 0, .. }) => None,
-            Ok(Accepted { refused, .. }) => {
-                let max = self.spec.members_max;
-                let message = format!("new nodes are ignored ({refused}): the topology has {max} members");
-                Some(Reason::new(message).with_help("raise members_max of the topology"))
-            }
+            Ok(accepted) => self.limit_reason(accepted.refused),
             Err(refused) => Some(refused.to_string().into()),
         };
         if accepted.is_ok() && self.health.0 == Health::Starting {
             self.health = (Health::Running, None);
         }
         accepted
+    }
+
+    /// Confirms or adds a node with the description in its answer to the failure detector.
+    pub(super) fn learn(&mut self, node: &Node, now: Now) {
+        let confirmation = Confirmation { now, part: 1 };
+        let mut accepted = Accepted::default();
+        let new = self.confirm_known(vec![self.spec.allow.restrict(node)], confirmation, &mut accepted);
+        self.add(new, confirmation, &mut accepted);
+        self.refusal = self.limit_reason(accepted.refused);
+        if let Some(known) = self.nodes.get_mut(node.name()) {
+            known.is_learned = true;
+        }
+    }
+
+    /// Explains that this many new nodes were ignored.
+    fn limit_reason(&self, refused: usize) -> Option<Reason> {
+        (refused > 0).then(|| {
+            let max = self.spec.members_max;
+            let message = format!("new nodes are ignored ({refused}): the topology has {max} members");
+            Reason::new(message).with_help("raise members_max of the topology")
+        })
     }
 
     fn handle_list(
@@ -192,6 +208,8 @@ impl Topology {
         }
         let upserts = changes.upserts.iter().map(|record| record.to_node());
         let mut upserts = upserts.collect::<Result<Vec<_>, _>>()?;
+        // Candidates are for the failure detector.
+        upserts.retain(|node| !node.is_candidate());
         let removals = changes.removals.iter().map(|record| record.to_node());
         let removals = removals.collect::<Result<Vec<_>, _>>()?;
         let silent = changes.silent.iter().map(|record| record.to_node()).collect::<Result<Vec<_>, _>>()?;
@@ -282,6 +300,7 @@ impl Topology {
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
             known.is_heartbeat = self.spec.has_heartbeats;
+            known.is_learned = false;
             if is_changed {
                 let recovery = recovery(known, &node);
                 accepted.changes.push(NodeChange { recovery, ..NodeChange::new(node.name()) });

@@ -26,6 +26,8 @@ pub(crate) struct ReportedNode {
     /// Whether the node has sent that report itself. After a change of the strategy, the reports of a topology
     /// can differ in this.
     pub(super) is_heartbeat: bool,
+    /// Whether the last report was an answer to the failure detector, which never expires. See the module `learning`.
+    pub(super) is_learned: bool,
     /// See [`Node::with_unauthenticated`].
     pub(super) is_unauthenticated: bool,
     pub(super) since: SystemTime,
@@ -33,7 +35,7 @@ pub(crate) struct ReportedNode {
     pub(super) reported_at: Instant,
     /// Own time to live of that report: see [`Node::with_ttl`].
     pub(super) ttl: Option<Duration>,
-    /// When the node was last known to be dead. A registry, or the list of a third node, reports it for one more
+    /// When the node was last known to be dead. A registry reports it for one more
     /// lease: see [`Node::with_lease`].
     pub(super) dead_at: Option<Instant>,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
@@ -104,6 +106,7 @@ impl ReportedNode {
             is_unauthenticated: node.take_unauthenticated(),
             node,
             is_heartbeat,
+            is_learned: false,
             since,
             reported_at,
             ttl,

@@ -12,6 +12,7 @@ use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
 };
 use crate::{
+    allow::Allow,
     connections::{ConnectorId, Recovery},
     health::Health,
     member::MemberTopology,
@@ -46,6 +47,10 @@ pub struct TopologySpec {
     pub has_heartbeats: bool,
     /// Whether the failure detector watches the nodes. Then being listed is not enough for the state `up`.
     pub uses_failure_detector: bool,
+    /// Whether members are learned from seeds. That needs `has_heartbeats` and `uses_failure_detector`.
+    pub has_seeds: bool,
+    /// Networks to which the addresses of learned members are limited.
+    pub allow: Allow,
     /// When a member is removed that the strategy does not report any more.
     pub prune: PrunePolicy,
     /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored.
@@ -72,6 +77,8 @@ pub(crate) struct Topology {
     pub(crate) departures: Departures,
     /// Health that the strategy or its supervisor reported.
     pub(super) health: (Health, Option<Reason>),
+    /// Whether a seed answers, or why none does. `None` until that is known.
+    pub(super) seeds: Option<Result<(), Reason>>,
     /// Why the last report was refused.
     pub(super) refusal: Option<Reason>,
     /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
@@ -138,6 +145,8 @@ impl TopologySpec {
             connector: None,
             has_heartbeats: false,
             uses_failure_detector: false,
+            has_seeds: false,
+            allow: Allow::default(),
             prune,
             members_max: 100_000,
         }
@@ -157,6 +166,7 @@ impl Topology {
             is_local_leaving: false,
             departures: Departures::default(),
             health: (Health::Starting, None),
+            seeds: None,
             refusal: None,
             ttl: None,
             listening_since: None,
@@ -177,16 +187,22 @@ impl Topology {
     /// Returns the health that the strategy or its supervisor reported. The reason for a refused report is
     /// more precise.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
-        match (&self.refusal, self.health.0) {
-            (None, _) | (_, Health::Denied | Health::Stopped) => self.health.clone(),
-            (refusal, _) => (Health::Degraded, refusal.clone()),
+        match (&self.refusal, self.health.0, &self.seeds) {
+            (_, Health::Denied | Health::Stopped, _) => self.health.clone(),
+            (Some(reason), ..) => (Health::Degraded, Some(reason.clone())),
+            // If the source of the seeds fails, that is the better explanation.
+            (_, Health::Starting | Health::Running, Some(Err(reason))) if self.spec.has_seeds => {
+                (Health::Degraded, Some(reason.clone()))
+            }
+            _ => self.health.clone(),
         }
     }
 
     pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>, now: Instant) {
         self.health = (health, reason);
         self.expiry_due = self.expiry_due.or_else(|| self.next_search(now));
-        self.has_answered |= health == Health::Running;
+        // With seeds, a running strategy doesn't mean that the members are known.
+        self.has_answered |= health == Health::Running && !self.spec.has_seeds;
     }
 
     /// Whether time passes for the nodes. A failure of the strategy must not remove any.
@@ -249,6 +265,7 @@ impl Topology {
     /// Returns when a node is silent unless it is reported again.
     pub(crate) fn expires_at(&self, node: &ReportedNode) -> Option<Instant> {
         let ttl = match node.status {
+            Status::Confirmed if node.is_learned => None,
             Status::Confirmed => self.ttl,
             Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. } => {
                 self.inherited_ttl()
@@ -308,6 +325,7 @@ impl Topology {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
             }
             node.parts = Parts::MAX;
+            node.is_learned = false;
             self.unconfirmed.insert(name.clone());
         }
         self.answers.clear();
@@ -490,7 +508,8 @@ impl Topology {
     pub(crate) fn start(&mut self, now: Now) {
         self.awaits_list = true;
         if self.spec.has_heartbeats && self.ttl.is_none() {
-            for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.status == Status::Confirmed) {
+            let reported = self.nodes.iter_mut().filter(|(_, node)| !node.is_learned);
+            for (name, node) in reported.filter(|(_, node)| node.status == Status::Confirmed) {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
                 self.unconfirmed.insert(name.clone());
             }

@@ -16,7 +16,7 @@ use crate::{
     discovery::Status,
     event::{Event, EventKind},
     member::{Member, MemberState},
-    name::NodeName,
+    name::{NodeName, TopologyName},
     node::Node,
     observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
@@ -42,9 +42,25 @@ impl Membership {
 
     /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
     pub fn handle_observation(&mut self, node: &NodeName, observation: Observation, now: Now) {
+        self.handle_candidate(node, observation, &[], now);
+    }
+
+    /// Handles a result of the failure detector for a node that other daemons have named as a member of `topologies`.
+    /// Its answer makes it a member of these.
+    pub fn handle_candidate(
+        &mut self,
+        node: &NodeName,
+        observation: Observation,
+        topologies: &[TopologyName],
+        now: Now,
+    ) {
         self.detect_freeze(now);
+        for (name, topology) in &mut self.topologies {
+            topology.handle_observation(node, &observation, topologies.contains(name), now);
+        }
         let is_loss = observation.liveness() == Liveness::Unreachable;
-        self.update_with(Change { node, cause: &Cause::default(), now }, Recovery::None, Some(observation));
+        let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
+        self.update_with(Change { node, cause: &cause, now }, Recovery::None, Some(observation));
         if is_loss {
             self.end_damping_of_common_loss(now);
         }
@@ -96,7 +112,7 @@ impl Membership {
     fn update_record(&mut self, name: &NodeName, observation: Option<Observation>, now: Now) -> Recovery {
         let mut record = self.records.remove(name).unwrap_or_default();
         self.releases.reschedule(name, record.poll_timeout(), None);
-        let is_watched = self.reports(name).any(|(topology, _)| topology.spec().uses_failure_detector);
+        let is_watched = self.watches(name);
         if !is_watched {
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }

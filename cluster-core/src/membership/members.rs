@@ -27,14 +27,18 @@ impl Membership {
         self.topologies.values().filter_map(|topology| Some((topology, topology.get(name)?)))
     }
 
+    /// Whether the failure detector watches a node for one of its topologies.
+    pub(super) fn watches(&self, name: &NodeName) -> bool {
+        self.reports(name).any(|(topology, _)| topology.watches(name))
+    }
+
     /// Returns the evidence about a node. Returns `None` if no topology reports it.
     pub(super) fn evidence<'a>(&'a self, name: &'a NodeName) -> Option<Evidence<'a>> {
         let sources: Vec<_> = self.reports(name).map(|(it, reported)| self.source(it, reported)).collect();
         let (record, old) = (self.records.get(name), self.members.get(name));
-        let is_watched = self.reports(name).any(|(topology, _)| topology.spec().uses_failure_detector);
         (!sources.is_empty()).then(|| Evidence {
             sources,
-            probe: if is_watched {
+            probe: if self.watches(name) {
                 record.map_or(ProbeStatus::Pending, Record::probe)
             } else {
                 ProbeStatus::Disabled

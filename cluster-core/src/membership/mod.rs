@@ -48,7 +48,7 @@ pub use crate::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
         OperationId, Outcome, STABLE_AFTER, UNKNOWN_MAX,
     },
-    discovery::{FORGET_AFTER, PrunePolicy, ReportRefused, TopologySpec},
+    discovery::{FORGET_AFTER, PrunePolicy, ReportRefused, SeedEvent, TopologySpec},
 };
 use crate::{
     connections::{ConnectionChange, Connector, Recovery},
@@ -306,8 +306,22 @@ impl Membership {
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
-        let Some(topology) = self.topologies.remove(name) else { return };
-        let cause = Cause::reconfigured(name, "the topology was removed");
+        if let Some(topology) = self.topologies.remove(name) {
+            self.drop_nodes(&topology, "the topology was removed", now);
+        }
+    }
+
+    /// Removes all nodes from a topology whose seeds may now belong to another cluster. Call it before its strategy
+    /// starts.
+    pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
+        if let Some(topology) = self.topologies.get_mut(name) {
+            let cleared = std::mem::replace(topology, Topology::new(topology.spec().clone()));
+            self.drop_nodes(&cleared, "the topology has other seeds", now);
+        }
+    }
+
+    fn drop_nodes(&mut self, topology: &Topology, reason: &str, now: Now) {
+        let cause = Cause::reconfigured(&topology.spec().name, reason);
         for node in topology.names() {
             self.update(node, Recovery::None, &cause, now);
         }
@@ -338,6 +352,20 @@ impl Membership {
             self.resume_attempts(now);
             self.finish(now);
         }
+    }
+
+    /// Handles news about a topology with seeds.
+    pub fn handle_seed_event(&mut self, name: &TopologyName, event: SeedEvent, now: Now) {
+        let Some(topology) = self.topologies.get_mut(name) else { return };
+        match event {
+            SeedEvent::Status(result) => topology.set_seeds(result, self.local.is_some()),
+            SeedEvent::Moved(node, reason) => {
+                topology.remove(&node);
+                let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));
+                self.update(&node, Recovery::None, &cause, now);
+            }
+        }
+        self.finish(now);
     }
 
     /// Handles a report of a topology's strategy. Returns the number of new nodes that were ignored because
@@ -559,7 +587,7 @@ impl Membership {
     #[must_use]
     pub fn is_watched(&self, member: &Member) -> bool {
         let mut topologies = member.topologies.iter().filter_map(|report| self.topologies.get(&report.name));
-        topologies.any(|topology| topology.spec().uses_failure_detector)
+        topologies.any(|topology| topology.watches(&member.name))
     }
 
     /// Returns an address from which the heartbeats of a member arrive. See [`Node::with_source`].

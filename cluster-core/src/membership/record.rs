@@ -11,7 +11,7 @@ use super::{damping::Damping, evidence::ProbeStatus};
 use crate::{
     discovery::{Living, ReportedNode},
     member::Member,
-    node::{Node, Readiness},
+    node::Node,
     observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
     time::{Now, later},
@@ -34,7 +34,7 @@ pub(super) struct Record {
     damping: Damping,
     /// Until when the incarnation from before a restart of the daemon counts as living.
     saved_until: Option<Instant>,
-    /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation, or from a third node.
+    /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation.
     ignores_heartbeats: bool,
     /// See [`SavedEvidence::unreachable_hosts`](crate::SavedEvidence::unreachable_hosts).
     pub(super) unreachable_hosts: Arc<[IpAddr]>,
@@ -90,13 +90,7 @@ impl Record {
         };
         let heartbeat = heartbeat.filter(|it| !is_held(it)).map(ReportedNode::node);
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
-        // Gossip reports a node in the list of a third one as not ready, until it has proof.
-        let is_awaited = matches!(self.last, LastResult::None | LastResult::Answered);
-        let is_second_hand = |it: &Node| {
-            is_awaited && it.readiness() == Readiness::NotReady && it.incarnation() == self.incarnation()
-        };
-        self.ignores_heartbeats =
-            self.saved_until.is_some() && heartbeat.is_some_and(|it| is_earlier(it) || is_second_hand(it));
+        self.ignores_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
         let heartbeat = if self.ignores_heartbeats { None } else { heartbeat };
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();

@@ -68,6 +68,7 @@ impl Membership {
             reason,
             answered: topology.has_answered(),
             includes_self: self.local.is_some() && topology.includes_local(),
+            seeds_answer: topology.seeds_answer(),
             heartbeat_timeout_ms: topology
                 .ttl()
                 .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),

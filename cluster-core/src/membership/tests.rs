@@ -6,6 +6,7 @@
 
 mod connections;
 mod keeping;
+mod learning;
 mod local;
 mod random;
 mod reports;

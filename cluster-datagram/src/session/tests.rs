@@ -87,6 +87,24 @@ fn messages_wait_for_the_handshake_and_need_one_datagram_afterwards() {
 }
 
 #[test]
+fn two_daemons_that_begin_at_the_same_time_complete_one_handshake() {
+    let mut pair = Pair::new();
+    for from in 0..2 {
+        pair.daemons[from].send(address(1 - from), b"hello", pair.now);
+    }
+
+    // Unlike `Pair::deliver`, this uses the daemons' own ports, by which they recognize each other's initiations.
+    let mut results = Vec::new();
+    while let Some((from, (_, datagram))) =
+        (0..2).find_map(|from| Some((from, pair.daemons[from].poll_transmit()?)))
+    {
+        results.push(pair.daemons[1 - from].receive(address(from), &datagram, pair.now).unwrap());
+    }
+    assert_eq!(results.iter().flatten().count(), 2);
+    assert_eq!(results.len(), 5, "two initiations, one response, and the two messages");
+}
+
+#[test]
 fn recorded_datagrams_have_no_effect_also_after_a_restart_of_either_daemon() {
     let mut pair = Pair::new();
     for restarted in [&[][..], &[0], &[1], &[0, 1]] {

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use super::{Detector, PROBE_INTERVAL};
 use crate::{
-    message::Body,
+    message::{Body, NodeId},
     observers::{is_between_observers, observed_by},
-    peer::Subscription,
+    peer::{Peer, Subscription},
     peers::around,
     probe::ROUNDS,
 };
@@ -76,10 +76,27 @@ impl Detector {
     /// Names the successor in the ring as the observer. One copy is enough: with an outdated name, a subscriber
     /// still receives the alert, or pings the local node.
     pub(super) fn choose_observer(&mut self) {
-        let observer = around(self.peers.ring(), self.id).next();
+        // The first probe of the observer ends soon, and a change would cost a message to every member.
+        if !self.local.observer.and_then(|id| self.peers.get(id)).is_some_and(Peer::is_awaited) {
+            let successor = around(self.peers.ring(), self.id).next();
+            self.set_observer(successor);
+        }
+    }
+
+    /// Names the successor among the members that will probably answer, before the first ack goes out. Otherwise, a new
+    /// daemon would have to tell every member about its observer a moment later.
+    pub(super) fn choose_first_observer(&mut self) {
+        let can_observe =
+            |id: &NodeId| self.peers.ring().contains(id) || self.peers.get(*id).is_some_and(Peer::is_awaited);
+        let successor = self.peers.ids().filter(can_observe).min_by_key(|id| id.0.wrapping_sub(self.id.0));
+        self.set_observer(successor);
+    }
+
+    fn set_observer(&mut self, observer: Option<NodeId>) {
         if observer != self.local.observer {
             // The observer may miss this copy, so the next interval repeats it.
-            (self.local.observer, self.unobserved_intervals) = (observer, MISSED_INTERVALS - 1);
+            self.local.observer = observer;
+            self.unobserved_intervals = MISSED_INTERVALS - 1;
             self.local.revision.advance();
             self.send_news(Body::Description(self.local.clone()));
         }

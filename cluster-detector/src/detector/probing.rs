@@ -143,7 +143,9 @@ impl Detector {
         let shares_machine = round > 0 && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let plan = probe.plan(round, peer, shares_machine);
-        let is_early = now < probe.sent_at + self.budget.retry_time(self.options.timeout);
+        // While first acks keep arriving, this one is probably waiting in the same queue.
+        let progress_at = self.newcomer_at.clamp(probe.sent_at, probe.sent_at + 2 * self.options.timeout);
+        let is_early = now < progress_at + self.budget.retry_time(self.options.timeout);
         if plan.is_some_and(|plan| (plan.can_wait && is_early) || !self.budget.spend(probe.priority())) {
             return;
         }
@@ -180,6 +182,6 @@ impl Detector {
             destinations.extend([address; WITNESSES]);
             probe.handle_nack(now, 0);
         }
-        self.ping(destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), now);
+        self.ping(id, destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), now);
     }
 }

@@ -60,10 +60,18 @@ impl Detector {
             }
             Body::DeadPeersRequest => self.send_dead_peers(from),
             Body::DeadPeers(ids) => self.handle_dead_peers(ids, now),
-            Body::Guard(_) => return,
+            Body::Guard(_) | Body::MembersRequest(_) | Body::Members(_) => return,
+        }
+        if let Some(ping) = message.ping {
+            self.handle_ping(from, &message, ping, now);
         }
         self.handle_sender(from, &message, is_answer, now);
         self.finish(now);
+
+        // Later on, two datagrams are two chances to refute a suspicion.
+        if self.peers.get(sender).is_some_and(|peer| !peer.is_described()) {
+            self.combine_last_messages();
+        }
     }
 
     /// Pings a sender that is not known as it describes itself, or that has a new address.
@@ -90,7 +98,7 @@ impl Detector {
             None => is_elsewhere,
         };
         if needs_ping {
-            self.ping(vec![from], now);
+            self.ping(id, vec![from], now);
         }
         if !is_current {
             self.probe(id, now);
@@ -109,6 +117,9 @@ impl Detector {
             } else if self.local.observer == Some(header.sender) {
                 self.unobserved_intervals = 0;
             }
+        }
+        if self.local.observer.is_none() {
+            self.choose_first_observer();
         }
         let [digest, _] = self.digests();
         self.send(
@@ -142,6 +153,8 @@ impl Detector {
         let mut further = Vec::from_iter(better.into_iter().map(Endpoint::udp));
         // The peer may not know the address of the local node either.
         further.extend((witness.is_some() && !peer.is_alive()).then_some(from));
+        // In a first contact, the peer may list us a moment after its ack, and its ping may overtake the ack.
+        let may_be_overtaken = !ack.is_subscribed && !peer.is_described();
         let (was_unreachable, ends_probe) = (peer.is_unreachable(), probe.is_some());
         (peer.answered_at, peer.witness) = (Some(sent_at), witness);
         if ends_probe {
@@ -152,10 +165,15 @@ impl Detector {
         if witness.is_none() {
             self.subscribers.remove(from);
             let subscription = if ack.is_subscribed { Subscription::Active } else { Subscription::None };
-            self.peers.set_subscription(id, subscription);
+            if !may_be_overtaken {
+                self.peers.set_subscription(id, subscription);
+            }
         }
         self.budget.remove(id);
-        self.ping(further, now);
+        self.ping(id, further, now);
+        if self.peers.get(id).is_some_and(|peer| !peer.is_described()) {
+            self.newcomer_at = now;
+        }
         self.describe(ack.description);
         self.compare_digest(id, ack.digest, now);
         if was_unreachable {

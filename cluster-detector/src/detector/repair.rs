@@ -108,8 +108,8 @@ impl Detector {
 
     fn ping_once(&mut self, ids: &[NodeId], now: Instant) {
         let (has_udp_failed, is_chosen) = (self.uses_tcp(), self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0);
-        let mut destinations = Vec::new();
         for id in ids {
+            let shares_machine = self.peers.shares_machine(*id, self.name());
             let Some(peer) = self.peers.get_mut(*id) else { continue };
             peer.pinged_at = now;
             // Each connection stays in the listen queue of a frozen daemon. With a full queue, its machine looks dead.
@@ -118,13 +118,13 @@ impl Detector {
             } else {
                 is_chosen || has_udp_failed
             };
-            let search = peer.route.next_search();
+            let search = peer.route.next_search(shares_machine);
             let addresses = peer.route.destinations(self.options.port, search);
-            destinations.extend(addresses.iter().copied().map(Endpoint::udp));
+            let mut destinations = Vec::from_iter(addresses.iter().copied().map(Endpoint::udp));
             if uses_tcp {
                 destinations.extend(addresses.first().copied().map(Endpoint::tcp));
             }
+            self.ping(*id, destinations, now);
         }
-        self.ping(destinations, now);
     }
 }

@@ -6,7 +6,7 @@ use cluster_datagram::{Endpoint, Transport};
 
 use super::Detector;
 use crate::{
-    message::{Body, ITEMS_MAX, Message, NodeId, Ping, PingRequest, Target},
+    message::{ADVERTISE_ATTRIBUTE, Body, ITEMS_MAX, Join, Message, NodeId, Ping, PingRequest, Target},
     output::Output,
     peer::Subscription,
     peers::WITNESSES,
@@ -14,8 +14,11 @@ use crate::{
 };
 
 impl Detector {
-    pub(super) fn ping(&mut self, to: Vec<Endpoint>, now: Instant) {
-        self.send(to, Body::Ping(Ping { number: self.clock.number(now), relay_to: None }));
+    /// Pings a peer at these addresses.
+    pub(super) fn ping(&mut self, id: NodeId, to: Vec<Endpoint>, now: Instant) {
+        let topologies = self.peers.get(id).map(|peer| peer.joins.clone()).unwrap_or_default();
+        let ping = Ping { number: self.clock.number(now), relay_to: None };
+        self.send_with_join(to, Body::Ping(ping), topologies);
     }
 
     pub(crate) fn transports(&self) -> &'static [Transport] {
@@ -85,11 +88,33 @@ impl Detector {
         self.send(destinations, body);
     }
 
-    pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
-        if !to.is_empty() {
-            let (incarnation, revision) = (self.local.node.incarnation(), self.local.revision);
-            let message = Message { sender: self.id, incarnation, revision, body: Some(body) };
-            self.outputs.push_back(Output::Send(to, message));
+    /// Sends the last two messages in one datagram, if they are an ack and a ping to the same daemon.
+    pub(super) fn combine_last_messages(&mut self) {
+        if let [.., Output::Send(to, first), Output::Send(second_to, second)] = self.outputs.make_contiguous()
+            && to == second_to
+            && let Some(combined) = first.combine(second)
+        {
+            *first = combined;
+            self.outputs.pop_back();
         }
+    }
+
+    pub(crate) fn send(&mut self, to: Vec<Endpoint>, body: Body) {
+        self.send_with_join(to, body, Vec::new());
+    }
+
+    /// Sends a message that also introduces the local node to these topologies of the receiver.
+    /// A watcher joins nothing, and neither does a node that has left.
+    pub(crate) fn send_with_join(&mut self, to: Vec<Endpoint>, body: Body, topologies: Vec<String>) {
+        if to.is_empty() {
+            return;
+        }
+        let mut message = Message::new(self.id, self.local.node.incarnation(), self.local.revision, body);
+        if !topologies.is_empty() && !self.is_watcher && !self.local.node.has_left() {
+            let attributes = self.local.node.attribute_map();
+            let advertised = attributes.get(ADVERTISE_ATTRIBUTE).and_then(|address| address.parse().ok());
+            message.join = Some(Box::new(Join { name: self.name().to_string(), topologies, advertised }));
+        }
+        self.outputs.push_back(Output::Send(to, message));
     }
 }

@@ -26,8 +26,7 @@ fn ack(detector: &Detector, from: u32, sent_at: Instant) -> Ack {
 }
 
 fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {
-    let message =
-        Message { sender: id(from), incarnation: None, revision: Revision::default(), body: Some(body) };
+    let message = Message::new(id(from), None, Revision::default(), body);
     detector.handle_message(Endpoint::udp(address(from)), message, now);
 }
 

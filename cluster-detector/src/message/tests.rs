@@ -14,9 +14,8 @@ fn with_body(body: &[u8]) -> Vec<u8> {
 fn a_ping_has_the_documented_bytes() {
     // [0, {0: {0: 9}}]
     let bytes = with_body(&[0x82, 0, 0xa1, 0, 0xa1, 0, 9]);
-    let body = Some(Body::Ping(Ping { number: PingNumber(9), relay_to: None }));
-    let message =
-        Message { sender: NodeId(7), incarnation: None, revision: Revision { run: 1, number: 2 }, body };
+    let body = Body::Ping(Ping { number: PingNumber(9), relay_to: None });
+    let message = Message::new(NodeId(7), None, Revision { run: 1, number: 2 }, body);
     assert_eq!((message.encode(), Message::decode(&bytes)), (bytes, Some(message)));
 }
 
@@ -44,7 +43,9 @@ fn the_largest_messages_fit_in_a_datagram() {
     let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
     let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
     let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX));
-    let description = Description { revision, observer: Some(id), ..Description::new(node, true) };
+    let topologies = Some(vec![TopologyTag { name: u16::MAX, seeds: u32::MAX }; TAGS_MAX]);
+    let description =
+        Description { revision, observer: Some(id), topologies, ..Description::new(node, true) };
     let mut digest = Digest::default();
     digest.replace(3, 0, u64::MAX);
     let from = Endpoint::tcp((Ipv6Addr::from(u128::MAX), u16::MAX).into());
@@ -52,12 +53,14 @@ fn the_largest_messages_fit_in_a_datagram() {
     let result = ProbeResult { liveness: Liveness::Unreachable, incarnation };
     let targets = vec![Target { id, address: Some(from.address) }; ITEMS_MAX];
     for body in [
+        Body::Ack(ack.clone()),
         Body::IndirectAck { ack, from },
         Body::Alerts(vec![Alert { target: id, result }; ITEMS_MAX]),
         Body::PingRequest(PingRequest { number, targets, transport: from.transport }),
         Body::Nack(Nack { number, opinions: vec![Opinion { target: id, result: Some(result) }; ITEMS_MAX] }),
     ] {
-        let message = Message { sender: id, incarnation, revision, body: Some(body) };
+        let ping = matches!(body, Body::Ack(_)).then_some(Ping { number, relay_to: None });
+        let message = Message { ping, ..Message::new(id, incarnation, revision, body) };
         assert_eq!(Message::decode(&message.encode()).as_ref(), Some(&message));
         let bytes = message.encode().len() + Sessions::OVERHEAD_BYTES;
         assert!(bytes <= DATAGRAM_BYTES_MAX, "{bytes}");
@@ -72,6 +75,8 @@ fn messages_have_the_bytes_of_the_last_release() {
     let (sender, id) = (NodeId::of(node.name()), NodeId::of(&"b@h".parse().unwrap()));
     let (number, revision, incarnation) = (PingNumber(9), Revision { run: 1, number: 2 }, Some(7));
     let description = Description { revision, observer: Some(id), ..Description::new(node.clone(), true) };
+    let topologies = Some(vec![TopologyTag::new("lan", "10.0.0.2")]);
+    let tagged = Description { topologies, ..Description::new(node.clone(), false) };
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
     digest.replace(sender.0, frozen.version(), description.version());
@@ -85,13 +90,23 @@ fn messages_have_the_bytes_of_the_last_release() {
     let group = Group::of([sender, id].into_iter());
     let answer =
         |clearance| Body::Guard(GuardMessage::Answer { poll: 5, summary: Summary { group, clearance } });
-    for (name, body) in [
+    let request = MembersRequest {
+        topology: "lan".into(),
+        reply_topology: "app".into(),
+        digest: group,
+        count: 2,
+        recall: Some(Recall { peer: id, seeds: 3 }),
+    };
+    let members = vec![("b@h".to_owned(), from.address)];
+    let members = Members { topology: "app".into(), source: Some("lan".into()), members };
+    let bodies = [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),
         ("ping_request", Body::PingRequest(PingRequest { number, targets, transport: Transport::Tcp })),
         ("nack", Body::Nack(Nack { number, opinions })),
-        ("indirect_ack", Body::IndirectAck { ack, from }),
+        ("indirect_ack", Body::IndirectAck { ack: ack.clone(), from }),
         ("description", Body::Description(frozen)),
+        ("description.topologies", Body::Description(tagged)),
         ("alerts", Body::Alerts(alerts.to_vec())),
         ("unobserved", Body::Unobserved(id)),
         ("unsubscribe", Body::Unsubscribe),
@@ -103,8 +118,16 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("guard.stale", answer(Clearance::Stale(id))),
         ("guard.unguarded", answer(Clearance::Unguarded)),
         ("guard.close", Body::Guard(GuardMessage::Close { group })),
-    ] {
-        let message = Message { sender, incarnation, revision, body: Some(body) };
+        ("members_request", Body::MembersRequest(request)),
+        ("members", Body::Members(members)),
+    ];
+    let message = |body| Message::new(sender, incarnation, revision, body);
+    let join = Join { name: "a@h".into(), topologies: vec!["lan".into()], advertised: Some(from.address) };
+    let combined = [
+        ("join", Message { join: Some(Box::new(join)), ..message(Body::Ping(ping)) }),
+        ("ack_with_ping", Message { ping: Some(ping), ..message(Body::Ack(ack)) }),
+    ];
+    for (name, message) in bodies.map(|(name, body)| (name, message(body))).into_iter().chain(combined) {
         test_support::check_released_bytes(&format!("detector.{name}"), &message.encode());
         assert_eq!(Message::decode(&message.encode()), Some(message));
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_core::{Member, Reason};
-use cluster_detector::PORTS;
+use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_sdk::{
     ConfigDuration, Secret,
     config::{ConfigError, OneOrMany, one_or_many},
@@ -16,8 +16,6 @@ use cluster_sdk::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Attribute with the address of a failure detector. Any strategy can report it, or carry that of `advertise`.
-pub(super) const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Next to the port of Serf, and below the ports that kernels choose for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
 /// With less, a round of the probe would be shorter than the usual delays of a scheduler.

@@ -7,7 +7,7 @@ use super::{
     secrets::{KEYGEN_HELP, warn_about_secrets},
     topology,
 };
-use crate::net::{host_and_port, is_loopback_host};
+use crate::net::host_and_port;
 
 /// Returns the warnings about a configuration. The daemon uses it anyway.
 ///
@@ -47,6 +47,10 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
         let path = topology::path(name);
         if let Some(Deadlock { message, help }) = readiness_deadlock(&loaded.config.ready, topology) {
             warn(&path, message, &help);
+        }
+        if topology.has_seeds() && !topology.failure_detector {
+            let message = "has no effect, because members that are learned from seeds are always watched";
+            warn(&format!("{path}.failure_detector"), message.to_owned(), "remove it");
         }
         if exposes_erlang_nodes(topology) {
             let message =
@@ -140,8 +144,8 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
     let is_unnamed = node.addresses.iter().any(|it| host_and_port(it).1.is_some())
         && !node.attributes.contains_key(SERVICE_ATTRIBUTE);
     for (name, topology) in &loaded.config.topologies {
-        let (path, is_gossip) =
-            (topology::path(name), matches!(topology.strategy.as_str(), "gossip" | "authenticated_gossip"));
+        let path = topology::path(name);
+        let is_gossip = topology.is_gossip();
         if is_unnamed && is_gossip && topology.connect == ConnectConfig::None {
             let message = format!(
                 "gossip does not send the name {name}, so each daemon serves this node under the name of its own topology"
@@ -173,21 +177,13 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
         }
         if let Some(address) = node.loopback_address()
             && is_gossip
-            && reaches_other_machines(topology)
+            && !topology.is_loopback_only()
         {
             let message =
                 format!("topology {name} announces {address} to other machines, which cannot reach it");
             warn("node.addresses", message, "announce an address of the network, as `port` does by default");
         }
     }
-}
-
-/// Returns whether the heartbeats of gossip leave this machine.
-fn reaches_other_machines(topology: &TopologyConfig) -> bool {
-    let is_local =
-        |value: &serde_json::Value| value.as_str().is_some_and(|it| is_loopback_host(host_and_port(it).0));
-    let mut seeds = topology.config.get("unicast").and_then(|it| it.as_array()).into_iter().flatten();
-    !topology.config.get("multicast_if").is_some_and(is_local) || !seeds.all(is_local)
 }
 
 /// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS,
@@ -214,7 +210,7 @@ fn accepts_any_sender(topology: &TopologyConfig) -> bool {
 /// Returns whether two topologies accept the same heartbeats of gossip.
 fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
     let is_equal = |key| topology.config.get(key) == other.config.get(key);
-    matches!(topology.strategy.as_str(), "gossip" | "authenticated_gossip")
+    topology.is_gossip()
         && topology.strategy == other.strategy
         && ["port", "secret", "cookie_file", "cookie_env", "if_addr", "allow"].into_iter().all(is_equal)
 }

@@ -14,7 +14,7 @@ use super::{
     diagnostic::{SpanMap, contains},
     document::Document,
     failure_detector::SECRETS_MAX,
-    hooks, short_form, validate,
+    hooks, short_form, topology, validate,
 };
 
 /// Limit of the size of a configuration file.
@@ -252,6 +252,12 @@ impl ConfigParser {
         if let Some(Value::Object(topologies)) = topologies {
             self.report("ready", config.ready.errors(&topologies));
             let topologies = self.topologies(topologies);
+            // An invalid `secret` or `[failure_detector]` has its own error.
+            let has_detector =
+                config.failure_detector.is_some() || secret.is_some() || !self.is_valid("failure_detector");
+            for (name, topology) in &topologies {
+                self.report(&topology::path(name), topology.seed_errors(has_detector));
+            }
             if self.is_valid("cluster")
                 && self.is_valid("secret")
                 && self.is_valid("node")

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::TopologyName;
-use cluster_detector::DESCRIPTION_BYTES_MAX;
+use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, failure_detector::ADVERTISE_ATTRIBUTE, node, topology,
+    TopologyConfig, node, topology,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -129,6 +129,7 @@ impl Config {
         let advertised =
             self.advertised().map(|address| (ADVERTISE_ATTRIBUTE.to_owned(), address.to_string()));
         local.attributes.extend(advertised);
+        local.detector_port = self.failure_detector.as_ref().map(|detector| detector.port.get());
         local
     }
 

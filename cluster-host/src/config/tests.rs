@@ -67,9 +67,9 @@ fn reads_all_options_and_their_defaults() {
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None })
-        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
-        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
-        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
+        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
+        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
+        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: false, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -125,7 +125,7 @@ fn reports_all_errors_together() {
             host.toml:6: node.addresses[2]: "" is not a valid address; write ip:port, host:port or a host
             host.toml:8: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
             host.toml:10: topologies.one.strategy: expected a string, found 5
-            host.toml:11: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `strategy`
+            host.toml:11: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
             host.toml:12: topologies.one.opts.dials_max: expected a whole number from 1, found string "4": write it without quotes
             host.toml:12: topologies.one.opts.isolation.proces: unknown key; did you mean `process`? possible: `process`
             host.toml:12: topologies.one.opts.max_restart: unknown key; did you mean `max_restarts`? possible: `deadline`, `dials_max`, `isolation`, `list_interval`, `max_restarts`, `max_seconds`, `restart`, `restart_delay`, `retry`
@@ -396,6 +396,65 @@ fn warns_about_settings_that_are_probably_not_intended() {
         "#,
         &expect![[r#"
             host.toml:8: warning: topologies.b.opts: members of this topology and of a get two connections, because the topologies have the same `connect`, but different `opts`; use the same `retry`, `dials_max`, `deadline` and `list_interval`
+        "#]],
+    );
+}
+
+#[test]
+fn seeds_need_the_failure_detector() {
+    let topologies = r#"
+        [topologies.a]
+        strategy = "dns"
+        seeds = true
+        [topologies.b]
+        strategy = "gossip"
+        config.unicast = ["10.0.0.5"]
+        [topologies.c]
+        strategy = "other"
+        config.unicast = ["an option of another plugin"]
+        "#;
+    check(
+        topologies,
+        &expect![[r#"
+            host.toml:4: topologies.a.seeds: seeds need the failure detector; set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`
+            host.toml:7: topologies.b.config.unicast: seeds need the failure detector; set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`
+        "#]],
+    );
+    for detector in ["secret = '${SECRET}'", "[failure_detector]\nsecret = '${SECRET}'"] {
+        check(&format!("{detector}\n{topologies}"), &expect![""]);
+    }
+}
+
+#[test]
+fn a_seed_must_be_the_address_of_a_failure_detector() {
+    check(
+        r#"
+        secret = "${SECRET}"
+        [topologies.a]
+        strategy = "gossip"
+        config.unicast = ["10.0.0.5", "seed.example:7951", "[fd00::1]:7950", "10.0.0.5:45892", "a b", "a:b"]
+        "#,
+        &expect![[r#"
+            host.toml:5: topologies.a.config.unicast[3]: "10.0.0.5:45892" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
+            host.toml:5: topologies.a.config.unicast[4]: "a b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
+            host.toml:5: topologies.a.config.unicast[5]: "a:b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
+        "#]],
+    );
+}
+
+#[test]
+fn warns_that_learned_members_are_always_watched() {
+    check_warnings(
+        r#"
+        secret = "0123456789abcdef0123456789abcdef"
+        [topologies.a]
+        strategy = "dns"
+        connect = "none"
+        seeds = true
+        failure_detector = false
+        "#,
+        &expect![[r#"
+            host.toml:7: warning: topologies.a.failure_detector: has no effect, because members that are learned from seeds are always watched; remove it
         "#]],
     );
 }

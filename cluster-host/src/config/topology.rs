@@ -2,17 +2,22 @@
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
 
-use cluster_core::{Reason, TopologyName};
+use cluster_core::{Allow, Reason, TopologyName};
 use cluster_plugin::PluginRegistry;
-use cluster_sdk::{ExportKind, config::key_path};
+use cluster_sdk::{ConfigError, ExportKind, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 
 use super::{
     connect::{ConnectConfig, PluginConfig},
+    node::address_error,
     options::{Options, Prune},
 };
+use crate::net::{host_and_port, is_loopback_host};
+
+/// Default port of gossip, at which no failure detector listens.
+const GOSSIP_PORT: u16 = 45_892;
 
 /// `[topologies.NAME]`.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
@@ -36,6 +41,11 @@ pub struct TopologyConfig {
     /// connector is `up` only while it answers. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
     pub failure_detector: bool,
+    /// Whether the strategy's nodes are only seeds. The daemon then joins through any of them, and learns the members
+    /// from it, so the source may list just some of the nodes, under any names. It needs the failure detector, and the
+    /// same topology name on all daemons.
+    #[serde(default)]
+    pub seeds: bool,
     /// Options for restarts, connections and isolation.
     #[serde(default)]
     pub opts: Options,
@@ -72,6 +82,61 @@ fn members_max_default() -> NonZeroUsize {
 }
 
 impl TopologyConfig {
+    pub(crate) fn is_gossip(&self) -> bool {
+        matches!(self.strategy.as_str(), "gossip" | "authenticated_gossip")
+    }
+
+    /// Whether the members are learned from seeds, which are the strategy's nodes or gossip's `unicast`.
+    pub(crate) fn has_seeds(&self) -> bool {
+        self.seeds || !self.unicast().is_empty()
+    }
+
+    /// Whether a failure detector watches the members. Learned members have no other sign of life.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.failure_detector || self.has_seeds()
+    }
+
+    /// Returns the seeds in the options of gossip. The daemon contacts them, and not the plugin.
+    pub(crate) fn unicast(&self) -> Vec<String> {
+        self.gossip_list("unicast").unwrap_or_default()
+    }
+
+    /// Returns gossip's `allow`, which also limits the learned members.
+    pub(crate) fn allow(&self) -> Allow {
+        // The plugin reports an invalid network. Until that is fixed, no node is accepted.
+        let networks = self.gossip_list("allow");
+        Allow::try_new(networks.as_deref()).or_else(|_invalid| Allow::try_new(Some(&[]))).unwrap_or_default()
+    }
+
+    /// Whether gossip stays on this machine.
+    pub(crate) fn is_loopback_only(&self) -> bool {
+        let is_local = |address: &str| is_loopback_host(host_and_port(address).0);
+        self.config.get("multicast_if").and_then(Value::as_str).is_some_and(is_local)
+            && self.unicast().iter().all(|seed| is_local(seed))
+    }
+
+    fn gossip_list(&self, key: &str) -> Option<Vec<String>> {
+        if self.is_gossip() { Vec::deserialize(self.config.get(key)?).ok() } else { None }
+    }
+
+    /// Returns the errors in the seeds, with paths below the topology.
+    pub(super) fn seed_errors(&self, has_detector: bool) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        if self.has_seeds() && !has_detector {
+            let key = if self.seeds { "seeds" } else { "config.unicast" };
+            let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
+            errors.push(ConfigError::new(key, "seeds need the failure detector").with_help(help));
+        }
+        for (index, seed) in self.unicast().iter().enumerate() {
+            if address_error(seed).is_some() || host_and_port(seed).1 == Some(GOSSIP_PORT) {
+                let message = format!("{seed:?} is not the address of a failure detector");
+                let help = "write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one";
+                errors.push(ConfigError::new(format!("config.unicast[{index}]"), message).with_help(help));
+            }
+        }
+        errors
+    }
+
     /// Adds the secret of the cluster to the options of `authenticated_gossip`, unless they name their own.
     pub(super) fn inherit_secret(&mut self, secret: &Value) {
         let has_own =

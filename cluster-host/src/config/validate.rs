@@ -62,7 +62,7 @@ fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
     } else if topologies().len() == 0 && stdio::is_enabled() {
         // An application often has no topology in its tests. Other nodes can still connect it.
         return None;
-    } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.failure_detector) {
+    } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.is_watched()) {
         (
             "closes only connections of the package for Elixir and Erlang, but the failure detector watches none",
             "remove this option, or add a topology of the package without `failure_detector = false`",
@@ -91,8 +91,7 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
                 .any(|export| export.name == topology.strategy && export.announces_local_node),
         )
     };
-    let is_watched =
-        |topology: &TopologyConfig| config.failure_detector.is_some() && topology.failure_detector;
+    let is_watched = |topology: &TopologyConfig| config.failure_detector.is_some() && topology.is_watched();
     let silent = config.topologies.iter().filter(|(_, it)| !is_watched(it) && announces(it) == Some(false));
     silent.map(|(name, _)| name.clone()).collect()
 }

@@ -44,7 +44,7 @@ impl Controller {
         }
         self.apply_check(desired.config.node.as_ref().and_then(|node| node.check.as_ref()));
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
-            detector.configure(config);
+            detector.configure(config, &desired.topologies);
         }
         let ids = self.active.match_connectors(&desired.connectors);
         for (id, connector) in ids.iter().zip(&desired.connectors) {
@@ -72,8 +72,14 @@ impl Controller {
     /// Passes all members to the failure detector, because their topologies may begin or cease to use it.
     fn watch_members(&mut self) {
         let Some(detector) = &mut self.detector else { return };
-        for (name, member) in &self.membership.snapshot().members {
+        let snapshot = self.membership.snapshot();
+        for (name, member) in &snapshot.members {
             detector.set_member(name, Some(member), &self.membership);
+            // A restarted strategy never reports the members that were learned from seeds, so their next answers have to.
+            let has_seeds = |name| snapshot.topologies.get(name).is_some_and(|it| it.seeds_answer.is_some());
+            if member.topologies.iter().any(|it| has_seeds(&it.name)) {
+                detector.confirm(std::slice::from_ref(name));
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use cluster_core::{
     Reason, TopologyName,
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
 };
+use cluster_detector::DiscoveryOptions;
 use cluster_plugin::{CodeId, LoadError, LookupError, PluginHandle, PluginRegistry, TrustError, open_plugin};
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode,
@@ -162,7 +163,7 @@ impl DesiredState {
             let connector = desired.connector(&resolver, name, topology)?;
             let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
             let (config, uses_failure_detector) =
-                (topology.clone(), topology.failure_detector && config.failure_detector.is_some());
+                (topology.clone(), topology.is_watched() && config.failure_detector.is_some());
             let connector_isolation =
                 connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
             let part = DesiredTopology {
@@ -184,16 +185,9 @@ impl DesiredState {
         self.connectors.iter().any(DesiredConnector::attaches)
     }
 
-    /// Returns a fingerprint of each topology's source. A hash keeps the secrets of its config out of the
-    /// state directory.
+    /// Returns a fingerprint of each topology's source.
     pub(crate) fn sources(&self) -> Sources {
-        let fingerprint = |TopologyConfig { strategy, config, .. }: &TopologyConfig| {
-            let config = config.to_value().to_string();
-            let digest =
-                Sha256::new().chain_update(strategy).chain_update([0]).chain_update(config).finalize();
-            digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect::<String>()
-        };
-        self.topologies.iter().map(|(name, topology)| (name.clone(), fingerprint(&topology.config))).collect()
+        self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint())).collect()
     }
 
     /// Returns the index of a topology's connector. An earlier topology with an equal `connect` has the same
@@ -274,12 +268,39 @@ impl ResolvedPlugin {
 }
 
 impl DesiredTopology {
+    /// Returns a fingerprint of the source. A hash keeps the secrets of its config out of the state directory.
+    fn fingerprint(&self) -> String {
+        let TopologyConfig { strategy, config, seeds, .. } = &self.config;
+        let config = config.to_value().to_string();
+        let digest =
+            Sha256::new().chain_update(strategy).chain_update([u8::from(*seeds)]).chain_update(config);
+        digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Returns the topology as the failure detector's discovery needs it.
+    pub(super) fn discovery(&self) -> DiscoveryOptions {
+        let config = &self.config;
+        // Gossip's other options, such as a rotated secret, and the order of its seeds don't make another cluster.
+        let mut unicast = config.unicast();
+        unicast.sort();
+        DiscoveryOptions {
+            seeds_id: config
+                .has_seeds()
+                .then(|| if config.seeds { self.fingerprint() } else { unicast.join(" ") }),
+            learns: config.has_seeds() || (config.is_gossip() && config.failure_detector),
+            is_loopback_only: config.is_loopback_only(),
+            allow: config.allow(),
+        }
+    }
+
     /// Returns the topology as the membership needs it.
     pub(crate) fn spec(&self, name: &TopologyName, connector: Option<ConnectorId>) -> TopologySpec {
         TopologySpec {
             name: name.clone(),
             connector,
-            has_heartbeats: self.has_heartbeats,
+            has_heartbeats: self.has_heartbeats || self.config.has_seeds(),
+            has_seeds: self.config.has_seeds(),
+            allow: self.config.allow(),
             uses_failure_detector: self.uses_failure_detector,
             prune: self.config.prune.policy(),
             members_max: self.config.members_max.get(),

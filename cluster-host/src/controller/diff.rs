@@ -224,7 +224,7 @@ impl ActiveState {
         };
         let new = &desired.config;
         let is_same_plugin = self.code_ids.get(name) == Some(&desired.plugin.code_id);
-        if old.strategy != new.strategy || old.config != new.config {
+        if old.strategy != new.strategy || old.config != new.config || old.seeds != new.seeds {
             TopologyChange::Source
         } else if !is_same_plugin || old.opts.isolation != new.opts.isolation {
             TopologyChange::Restarted

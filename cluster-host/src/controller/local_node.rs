@@ -274,6 +274,11 @@ impl LocalNodeTracker {
         }
     }
 
+    /// Sets [`LocalNode::detector_port`].
+    pub(super) fn set_detector_port(&mut self, port: Option<u16>) {
+        self.local.detector_port = port;
+    }
+
     /// Sets [`LocalNode::monitored`].
     pub(crate) fn set_monitored(&mut self, monitored: bool) {
         self.local.monitored = monitored;

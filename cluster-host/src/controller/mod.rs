@@ -137,10 +137,11 @@ impl Controller {
     pub(crate) fn new(
         membership: Membership,
         events: EventWriter,
-        ctx: Context,
+        mut ctx: Context,
         detector: Option<FailureDetector>,
         random: fastrand::Rng,
     ) -> Self {
+        ctx.local_node.set_detector_port(detector.as_ref().map(|detector| detector.public_port));
         let hooks = Hooks::new(events.directory(), ctx.api.clone());
         Self {
             membership,
@@ -173,7 +174,10 @@ impl Controller {
             Stop::Daemon => self.stop_reason(&mut commands).await,
         };
         // The detector does not run from here on. With its port closed, it does not appear to be frozen.
-        let detector = self.detector.take();
+        let mut detector = self.detector.take();
+        if let Some(detector) = &mut detector {
+            detector.save_peers().await;
+        }
         if reason == StopReason::Leave {
             // Strategies that only list nodes have no leave message.
             if let (Some(mut detector), Some(mut local)) = (detector, self.ctx.local_node.description()) {
@@ -235,12 +239,20 @@ impl Controller {
 
     /// Restores the members from before the restart. Call it after the configuration was applied, and before
     /// the first instance starts.
-    pub(crate) fn restore(&mut self, sources: &Sources, restored: &Sources) {
+    pub(crate) fn restore(&mut self, desired: &DesiredState, restored: &Sources) {
         let now = clock::now();
+        let sources = &desired.sources();
         self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
         for (topology, source) in restored {
             if sources.get(topology).is_some_and(|now| now != source) {
                 self.membership.replace_source(topology, now);
+            }
+        }
+        if let (Some(detector), Some(directory)) = (&mut self.detector, self.events.directory()) {
+            for topology in detector.restore_peers(directory) {
+                // The machine may have moved to another cluster, which its old members would merge with theirs.
+                info!(%topology, "seeds have changed; saved members and peers are discarded");
+                self.membership.clear_topology(&topology, now);
             }
         }
         self.events.set_sources(sources);
@@ -301,7 +313,10 @@ impl Controller {
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
             if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
-                for report in pending.reports {
+                for mut report in pending.reports {
+                    if let Some(detector) = &mut self.detector {
+                        detector.handle_report(&topology, &mut report);
+                    }
                     // The status of the topology shows why nodes were refused.
                     let refused = self.membership.handle_report(&topology, report, clock::now());
                     self.ctx.status.record_view(&topology, refused == Ok(0));

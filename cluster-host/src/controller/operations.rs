@@ -18,8 +18,11 @@ impl Controller {
         for (effect, permission) in results.dials {
             self.submit(effect, permission);
         }
-        for (name, observation) in results.observations {
-            self.membership.handle_observation(&name, observation, clock::now());
+        for (name, observation, topologies) in results.observations {
+            self.membership.handle_candidate(&name, observation, &topologies, clock::now());
+        }
+        for (topology, event) in results.seeds {
+            self.membership.handle_seed_event(&topology, event, clock::now());
         }
         if let Some((node, hosts)) = results.unreachable_hosts
             && self.membership.set_unreachable_hosts(&node, &hosts, clock::now())

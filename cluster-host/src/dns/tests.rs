@@ -53,6 +53,7 @@ impl Zone {
             since: std::time::UNIX_EPOCH,
             answered: true,
             includes_self: false,
+            seeds_answer: None,
             heartbeat_timeout_ms: None,
             missing: Vec::new(),
             unmanaged: Vec::new(),

@@ -205,7 +205,7 @@ impl HostBuilder {
         let mut controller = Controller::new(membership, events, ctx, detector, random);
         let _all_topologies_are_new = controller.apply(&desired);
         if let Some(sources) = saved_sources {
-            controller.restore(&desired.sources(), &sources);
+            controller.restore(&desired, &sources);
         }
         controller.flush_outputs();
         let (stop, stopping) = watch::channel(None);

@@ -6,6 +6,7 @@
 //! 0000000007.snapshot   members at revision 20480, written completely and then renamed
 //! 0000000007.journal    events after that revision, appended
 //! 0000000006.*  …       earlier generations, as far back as the log retains events
+//! peers.json            recent peers of the topologies with seeds
 //! lock                  locked by the one host that writes here
 //! ```
 //!
@@ -26,6 +27,7 @@ pub mod fuzz;
 mod health;
 mod limits;
 mod load;
+mod peers;
 mod queue;
 mod record;
 mod restore;
@@ -42,6 +44,7 @@ use cluster_core::TopologyName;
 pub use self::{error::StateError, health::StateHealth};
 pub(crate) use self::{
     limits::StateLimits,
+    peers::PeersFile,
     record::StoreKey,
     store::RestoredState,
     writer::{EventWriter, StateHealthHandle},

@@ -4,6 +4,7 @@
 mod damage;
 mod failing;
 mod killed;
+mod peers;
 mod queue;
 mod restart;
 

@@ -50,7 +50,7 @@ fn secrets_are_one_or_a_list() {
 fn options_are_described() {
     let schema = cluster_sdk::schemars::schema_for!(Config);
     let options = schema.get("properties").and_then(Value::as_object).unwrap();
-    assert_eq!(options.len(), 17);
+    assert_eq!(options.len(), 16);
     for (name, option) in options {
         let description = option.get("description").and_then(Value::as_str).unwrap_or_default();
         assert!(description.contains("Default"), "{name}: {description:?}");
@@ -68,11 +68,11 @@ fn errors_show_the_fix() {
     );
     check(
         StrategyKind::Gossip,
-        json!({ "broadcast_only": true, "heartbeat_interval": 5, "unicast": vec!["10.0.0.5"; 65], "cookie_env": "C" }),
+        json!({ "broadcast_only": true, "heartbeat_interval": 5, "allow": ["10.0.0.0/40"], "cookie_env": "C" }),
         &expect![[r#"
             multicast_addr: 233.252.1.32 is a multicast group; with broadcast_only, write a broadcast address such as "255.255.255.255"
             cookie_env: has no effect with the strategy "gossip"; set strategy = "authenticated_gossip"
-            unicast: has 65 entries; write at most 64: one name may resolve to many addresses
+            allow: "10.0.0.0/40" is not a network: write 10.0.0.0/8, fd00::/8 or a single address
             heartbeat_interval: 5ms is too short; write at least 10ms"#]],
     );
     check(
@@ -85,18 +85,14 @@ fn errors_show_the_fix() {
     check(
         StrategyKind::Gossip,
         json!({
-            "port": 0, "multicast_adr": "230.1.1.251", "allow": ["10.0.0.0/40"], "unicast": ["::1", "a:b", "a b"],
+            "port": 0, "multicast_adr": "230.1.1.251",
             "multicast_addr": ["233.252.1.32", "x"], "secret": ["a", { "fil": "b" }],
         }),
         &expect![[r#"
-            allow[0]: "10.0.0.0/40" is not a network: write 10.0.0.0/8, fd00::/8 or a single address
             multicast_addr[1]: invalid IPv4 address syntax
-            multicast_adr: unknown key; did you mean `multicast_addr`? possible: `advertised_port`, `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`
+            multicast_adr: unknown key; did you mean `multicast_addr`? possible: `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`
             port: expected a whole number from 1 to 65535, found 0
-            secret[1]: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }
-            unicast[0]: "::1" is an IPv6 address, but heartbeats use IPv4; write 10.0.0.5, 10.0.0.5:45892, seed.example or seed.example:45892
-            unicast[1]: "a:b" has no valid port; write 10.0.0.5, 10.0.0.5:45892, seed.example or seed.example:45892
-            unicast[2]: "a b" is not an address or a DNS name; write 10.0.0.5, 10.0.0.5:45892, seed.example or seed.example:45892"#]],
+            secret[1]: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }"#]],
     );
 }
 
@@ -108,5 +104,5 @@ fn too_many_attributes_are_an_error() {
         .with_attributes([("notes".to_owned(), "x".repeat(2_000))].into());
     let errors = Config::default().errors(StrategyKind::Gossip, &local);
     assert_eq!(errors.len(), 1);
-    assert!(errors[0].message.contains("`notes` alone 2005"), "{errors:?}");
+    assert!(errors[0].message.contains("need 2012 bytes, but a heartbeat has room for 1020"), "{errors:?}");
 }

@@ -1,11 +1,11 @@
-use std::{collections::BTreeMap, fs, num::NonZeroU16, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use cluster_sdk::Node;
 use expect_test::expect;
 use proptest::prelude::*;
 
 use super::*;
-use crate::message::{Heartbeat, LastHeartbeat, Page, Request};
+use crate::message::Sender;
 
 fn fixtures() -> BTreeMap<String, Vec<u8>> {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/libcluster");
@@ -41,7 +41,10 @@ fn name_in(datagram: &[u8], secret: Option<&str>) -> Option<String> {
     let mut buffer = Vec::new();
     let opened = protection.open(datagram, &mut buffer)?;
     let name = opened.message.sender.clone();
-    assert_eq!(opened, Opened { message: Message::of_libcluster(name.clone()), stamp: None });
+    assert_eq!(
+        opened,
+        Opened { message: Message::of_libcluster(name.as_str(), false).unwrap(), timestamp: None }
+    );
     let name = name.as_str();
     let shown = name.replace(&"n".repeat(200), "…").replace(&"日".repeat(245), "…");
     Some(format!("{shown} ({})", name.chars().count()))
@@ -79,7 +82,7 @@ fn recorded_datagrams_of_libcluster_are_read() {
         gossip-negative/ignored-tuple-payload: 
         gossip-negative/ignored-wrong-secret: 
         gossip/derived-compressed: 
-        gossip/derived-extra-keys: a@127.0.0.1 (11)
+        gossip/derived-extra-keys: 
         gossip/derived-otp25-cjk: n1@日本.local (11)
         gossip/derived-otp26-atom-utf8-ext-118: …@127.0.0.1 (255)
         gossip/derived-otp26-plain-a@127.0.0.1: a@127.0.0.1 (11)
@@ -105,29 +108,22 @@ fn recorded_datagrams_of_libcluster_are_read() {
 #[test]
 fn datagrams_have_the_bytes_of_the_last_release() {
     let node = Node::try_new("a@h").unwrap().address("10.0.0.1:80").attribute("zone", "eu");
-    let node = node.with_incarnation(7).with_leaving().with_not_ready().with_failure("status 500");
-    let (port, interval) = (NonZeroU16::new(45892), Duration::from_secs(5));
-    let heartbeats = vec![LastHeartbeat { from: [10, 0, 0, 1].into(), port, age: interval / 2, interval }];
-    let nodes = [node.clone().with_left()].into_iter().collect();
-    let heartbeat =
-        Heartbeat { node, interval: Some(interval), members: 3, port, monitored: true, newest: Some(9) };
-    // Each of the 42 bytes has another value.
-    let (header, _) = Header::split(&Vec::from_iter(1..=42)).unwrap();
+    let node = node.with_leaving().with_failure("status 500");
+    let sender =
+        Sender { interval_ms: 5_000, is_monitored: true, is_alone: false, detector: Some((7950, "lan")) };
     for (kind, content) in [
-        ("alive", Content::Heartbeat(heartbeat)),
+        ("alive", Content::Heartbeat(node, Some(sender))),
         ("leaving", Content::Leave),
-        ("listening", Content::Listening),
-        ("request", Content::Request(Request { to: "b@h".into(), after: "c@h".into() })),
-        ("page", Content::Page(Page { to: "b@h".into(), after: "".into(), nodes, heartbeats, rest: 2 })),
+        ("listening", Content::Listening(sender)),
     ] {
         let sender = "a@h".parse().unwrap();
-        let message = Message { sender, cluster: Some("shop".into()), incarnation: Some(7), content };
-        for (name, protection, stamp) in [
-            ("plain", gossip(&[]), Stamp::Time(1)),
-            ("encrypted", gossip(&["secret"]), Stamp::Time(1)),
-            ("authenticated", authenticated(&["secret"]), Stamp::Header(header)),
+        let message = Message { sender, cluster: Some("shop"), incarnation: Some(7), content };
+        for (name, protection) in [
+            ("plain", gossip(&[])),
+            ("encrypted", gossip(&["secret"])),
+            ("authenticated", authenticated(&["secret"])),
         ] {
-            let datagram = protection.seal(&message, stamp);
+            let datagram = protection.seal(&message, 1);
             test_support::check_released_bytes(&format!("gossip.{name}.{kind}"), &datagram);
             assert!(reads(&protection, &datagram, &message), "{name} {kind}");
         }
@@ -136,20 +132,15 @@ fn datagrams_have_the_bytes_of_the_last_release() {
 
 fn heartbeat(zone: &str) -> Message<'static> {
     let node = Node::try_new("a@10.0.0.2").unwrap().attribute("zone", zone);
-    let content = Content::Heartbeat(Heartbeat::of_libcluster(node));
-    Message {
-        sender: "a@10.0.0.2".parse().unwrap(),
-        cluster: Some("blue".into()),
-        incarnation: Some(5),
-        content,
-    }
+    let content = Content::Heartbeat(node, Some(Sender::default()));
+    Message { sender: "a@10.0.0.2".parse().unwrap(), cluster: Some("blue"), incarnation: Some(5), content }
 }
 
 /// All other datagrams give the same result.
 #[test]
 fn only_a_complete_message_with_a_correct_padding_is_read() {
     const BLOCK_BYTES: usize = 16;
-    let plain = gossip(&[]).seal_any(&heartbeat("eu"), 0);
+    let plain = gossip(&[]).seal(&heartbeat("eu"), 0);
     let missing = BLOCK_BYTES - plain.len() % BLOCK_BYTES;
     assert!((2..BLOCK_BYTES).contains(&missing), "{missing}");
     let protection = gossip(&["s"]);
@@ -183,7 +174,7 @@ fn only_a_complete_message_with_a_correct_padding_is_read() {
 #[test]
 fn a_datagram_is_read_only_at_its_own_length() {
     for protection in [gossip(&[]), gossip(&["s"]), authenticated(&["s"])] {
-        let datagram = protection.seal_any(&heartbeat("eu"), 0);
+        let datagram = protection.seal(&heartbeat("eu"), 0);
         for length in 0..datagram.len() * 2 {
             let resized: Vec<_> = datagram.iter().copied().cycle().take(length).collect();
             assert_eq!(protection.open(&resized, &mut Vec::new()).is_some(), length == datagram.len());
@@ -195,16 +186,16 @@ fn a_datagram_is_read_only_at_its_own_length() {
 fn no_message_is_larger_than_a_datagram() {
     let read = |length: usize| {
         let plain = gossip(&[]);
-        let datagram = plain.seal_any(&heartbeat(&"x".repeat(length)), 0);
+        let datagram = plain.seal(&heartbeat(&"x".repeat(length)), 0);
         (datagram.len(), reads(&plain, &datagram, &heartbeat(&"x".repeat(length))))
     };
-    let fits = DATAGRAM_BYTES_MAX - read(0).0;
+    let fits = 1_000 + DATAGRAM_BYTES_MAX - read(1_000).0;
     assert_eq!(read(fits), (DATAGRAM_BYTES_MAX, true));
     assert_eq!(read(fits + 1), (DATAGRAM_BYTES_MAX + 1, false));
 
     // `term_to_binary(#{node => 'a@127.0.0.1', …}, [compressed])` could be larger after decompression.
     let compressed = &fixtures()["gossip/derived-compressed"];
-    assert_eq!(compressed[PREFIX.len()..][..2], [131, 80]);
+    assert_eq!(compressed[LIBCLUSTER_PREFIX.len()..][..2], [131, 80]);
     assert!(gossip(&[]).open(compressed, &mut Vec::new()).is_none());
 }
 
@@ -216,7 +207,7 @@ fn all_secrets_are_read_and_the_first_one_is_used() {
     for new in [gossip, authenticated] {
         let steps = [new(&["old"]), new(&["old", "new"]), new(&["new", "old"]), new(&["new"])];
         for (sender, receivers) in [(0, 0..=2), (1, 0..=2), (2, 1..=3), (3, 1..=3)] {
-            let datagram = steps[sender].seal_any(&message, 1);
+            let datagram = steps[sender].seal(&message, 1);
             for (at, receiver) in steps.iter().enumerate() {
                 assert_eq!(reads(receiver, &datagram, &message), receivers.contains(&at), "{sender} to {at}");
             }
@@ -227,9 +218,8 @@ fn all_secrets_are_read_and_the_first_one_is_used() {
 #[test]
 fn libcluster_accepts_the_copy_of_a_heartbeat_and_daemons_ignore_it() {
     let (protection, mut buffer) = (authenticated(&["s"]), Vec::new());
-    let copy =
-        Message { content: Content::ForLibcluster, ..Message::of_libcluster("a@10.0.0.2".parse().unwrap()) };
-    let datagram = protection.seal(&copy, Stamp::Time(1_797_487_500_000));
+    let copy = Message::of_libcluster("a@10.0.0.2", true).unwrap();
+    let datagram = protection.seal(&copy, 1_797_487_500_000);
     assert_eq!(Format::of(&datagram), Format::Authenticated);
     AuthenticatedCipher::new("s").of(Prefix::Libcluster).open(&datagram, &mut buffer).unwrap();
     assert_eq!(buffer, [&1_797_487_500_000_u64.to_be_bytes(), &b"a@10.0.0.2"[..]].concat());
@@ -248,7 +238,7 @@ proptest! {
             authenticated(&[&other]),
         ];
         for (at, sender) in protections.iter().enumerate() {
-            let datagram = sender.seal_any(&message, timestamp);
+            let datagram = sender.seal(&message, timestamp);
             for (to, receiver) in protections.iter().enumerate() {
                 prop_assert_eq!(reads(receiver, &datagram, &message), at == to);
             }
@@ -257,9 +247,9 @@ proptest! {
 
     #[test]
     fn random_bytes_are_not_read(junk in prop::collection::vec(any::<u8>(), 0..300), is_prefixed: bool) {
-        let prefix = if is_prefixed { PREFIX } else { &[] };
+        let prefix = if is_prefixed { LIBCLUSTER_PREFIX } else { &[] };
         let plain = [prefix, &junk].concat();
-        let prefix = if is_prefixed { &b"CHAG\x01"[..] } else { b"LCAG\x01" };
+        let prefix = if is_prefixed { &b"CHAG\x03"[..] } else { b"LCAG\x01" };
         for protection in [gossip(&[]), gossip(&["s"]), authenticated(&["s"])] {
             for datagram in [&plain, &Cipher::new("s").encrypt(&plain, 0), &[prefix, &junk].concat()] {
                 prop_assert!(protection.open(datagram, &mut Vec::new()).is_none());

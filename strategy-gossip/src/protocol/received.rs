@@ -1,9 +1,9 @@
 //! Results of received datagrams. Each result has a counter. An invalid datagram has no other effect.
 
 /// Result of one datagram.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Received {
-    /// The datagram is a heartbeat or a member list of a node in this cluster.
+    /// The datagram is a heartbeat of a node in this cluster.
     Accepted,
     /// The datagram is a leave message of a node in this cluster.
     Leave,
@@ -11,7 +11,7 @@ pub enum Received {
     Own,
     /// The datagram is a message of another node with the same name, or of an earlier incarnation of this node.
     Namesake,
-    /// The datagram belongs to another cluster.
+    /// The datagram belongs to another cluster. With seeds, that includes a topology with another name.
     OtherCluster,
     /// The datagram is the copy of a daemon's heartbeat for libcluster.
     ForLibcluster,
@@ -22,45 +22,23 @@ pub enum Received {
     Nameless,
     /// The option `allow` excludes the host of the node, or `multicast_if` excludes other machines.
     NotAllowed,
-    /// The datagram is a late message of an earlier incarnation of a node.
+    /// The datagram is from an earlier incarnation, or is older than another one that has arrived.
     Late,
-    /// The datagram has already arrived, or is older than another one that has arrived. With two multicast
-    /// groups, each datagram arrives twice.
+    /// The datagram has already arrived. With two multicast groups, each datagram arrives twice.
     Duplicate,
-    /// The sender has not answered a challenge yet, or it only receives.
+    /// The heartbeat may be a recording, so the failure detector checks whether its sender lives.
     Unproven,
-    /// The timestamp of a node with libcluster differs too much from the clock of this machine.
+    /// The timestamp of the datagram differs too much from the clock of this machine.
     ClockSkew,
     /// The name is new, and too many names are known from its machine.
     OverHostMax,
     /// The name is new, and too many names are known in total.
     OverNamesMax,
-    /// The datagram is a probe of `cluster-host doctor`.
+    /// The datagram comes from a daemon that only listens, such as a watcher or `cluster-host doctor`.
     Probe,
     /// The datagram is a message that only a later version has.
     Unknown,
 }
-
-/// All results, in the order of their numbers.
-pub(crate) const ALL: [Received; 17] = [
-    Received::Accepted,
-    Received::Leave,
-    Received::Own,
-    Received::Namesake,
-    Received::OtherCluster,
-    Received::ForLibcluster,
-    Received::Unreadable,
-    Received::Nameless,
-    Received::NotAllowed,
-    Received::Late,
-    Received::Duplicate,
-    Received::Unproven,
-    Received::ClockSkew,
-    Received::OverHostMax,
-    Received::OverNamesMax,
-    Received::Probe,
-    Received::Unknown,
-];
 
 impl Received {
     /// Returns the name of the counter.
@@ -85,28 +63,5 @@ impl Received {
             Self::Probe => "datagrams_probe",
             Self::Unknown => "datagrams_unknown",
         }
-    }
-
-    /// Whether the datagram was a message of any node, so that the network carries heartbeats.
-    pub(crate) fn is_message(self) -> bool {
-        !matches!(self, Self::Unreadable | Self::Probe)
-    }
-}
-
-/// Number of datagrams with each result.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Tally([u64; ALL.len()]);
-
-impl Tally {
-    /// Counts one datagram.
-    pub(crate) fn add(&mut self, received: Received) {
-        if let Some(count) = self.0.get_mut(received as usize) {
-            *count += 1;
-        }
-    }
-
-    /// Returns the counters that are not 0.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Received, u64)> {
-        ALL.into_iter().zip(self.0).filter(|(_, count)| *count > 0)
     }
 }

@@ -1,14 +1,11 @@
-use cluster_sdk::Node;
 use expect_test::expect;
 
 use super::*;
-use crate::{
-    protection::{DATAGRAM_BYTES_MAX, PREFIX},
-    runtime::now,
-};
+use crate::{message::LIBCLUSTER_PREFIX, protection::DATAGRAM_BYTES_MAX, runtime::now};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const HOST: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 2), 45_892);
+const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
+const SECOND: Duration = Duration::from_secs(1);
 
 fn protection(kind: &str) -> Protection {
     match kind {
@@ -19,8 +16,8 @@ fn protection(kind: &str) -> Protection {
 }
 
 fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
-    let allow = allow.map(|network| vec![network.parse().unwrap()]);
-    let mut protocol = Protocol::new(&Config { allow, ..Config::default() }, 1, now());
+    let allow = allow.map(|network| vec![network.to_owned()]);
+    let mut protocol = Protocol::new("lan", &Config { allow, ..Config::default() }, 1, now());
     let local = LocalNode::default()
         .with_cluster("blue".to_owned())
         .with_name(Some("me@10.0.0.1".parse().unwrap()))
@@ -31,11 +28,26 @@ fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
 }
 
 fn named(name: &str, seed: u64, kind: &str) -> Protocol {
-    let mut protocol = Protocol::new(&Config::default(), seed, now());
+    let mut protocol = Protocol::new("lan", &Config::default(), seed, now());
     let local = LocalNode::default().with_cluster("blue".to_owned()).with_name(name.parse().ok());
     protocol.set_local(local, now().instant);
     protocol.set_protection(protection(kind), now().instant);
     protocol
+}
+
+fn with_detector(mut protocol: Protocol) -> Protocol {
+    protocol.set_local(protocol.local.clone().with_detector_port(Some(7950)), now().instant);
+    protocol
+}
+
+fn after(now: Now, time: Duration) -> Now {
+    Now { instant: now.instant + time, wall: now.wall + time }
+}
+
+/// Returns the nodes that are reported within a second.
+fn upserts(protocol: &mut Protocol, now: Now) -> Vec<Node> {
+    let changes = protocol.poll_changes(now.instant + SECOND).unwrap_or_default();
+    changes.upserts.iter().map(|record| record.to_node().unwrap()).collect()
 }
 
 /// Passes the datagrams of two daemons to each other, until none is due.
@@ -43,37 +55,36 @@ fn exchange([one, other]: [&mut Protocol; 2], now: Now) {
     let pass = |from: &mut Protocol, to: &mut Protocol| {
         let transmits = from.poll_transmit(now);
         for transmit in &transmits {
-            _ = to.handle_datagram(now, HOST, &transmit.datagram);
+            _ = to.handle_datagram(now, HOST, transmit);
         }
         transmits.len()
     };
     while pass(one, other) + pass(other, one) > 0 {}
 }
 
-fn message(name: &str, cluster: &str, incarnation: u64, content: Content<'static>) -> Message<'static> {
-    let (cluster, incarnation) = (Some(cluster.to_owned().into()), Some(incarnation));
-    Message { sender: name.parse().unwrap(), cluster, incarnation, content }
+fn message<'a>(name: &str, cluster: &'a str, incarnation: u64, content: Content<'a>) -> Message<'a> {
+    Message { sender: name.parse().unwrap(), cluster: Some(cluster), incarnation: Some(incarnation), content }
 }
 
-fn alive(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
-    let node = Node::try_new(name).unwrap();
-    message(name, cluster, incarnation, Content::Heartbeat(Heartbeat::of_libcluster(node)))
+fn alive<'a>(name: &str, cluster: &'a str, incarnation: u64) -> Message<'a> {
+    let sender = Sender { interval_ms: 5_000, ..Sender::default() };
+    message(name, cluster, incarnation, Content::Heartbeat(Node::try_new(name).unwrap(), Some(sender)))
 }
 
-fn leave(name: &str, cluster: &str, incarnation: u64) -> Message<'static> {
+fn leave<'a>(name: &str, cluster: &'a str, incarnation: u64) -> Message<'a> {
     message(name, cluster, incarnation, Content::Leave)
 }
 
 /// Returns a heartbeat as libcluster sends it.
 fn libcluster(name: &str) -> Vec<u8> {
     let length = u8::try_from(name.len()).unwrap();
-    [PREFIX, b"\x83\x74\0\0\0\x01\x77\x04node\x77", &[length], name.as_bytes()].concat()
+    [LIBCLUSTER_PREFIX, b"\x83\x74\0\0\0\x01\x77\x04node\x77", &[length], name.as_bytes()].concat()
 }
 
 /// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue` that
 /// allows 10.0.0.0/8.
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
-    let seal = |message| protection("plain").seal_any(&message, 0);
+    let seal = |message| protection("plain").seal(&message, 0);
     let without_incarnation = Message { incarnation: None, ..leave("b@10.0.0.3", "blue", 0) };
     vec![
         ("new", seal(alive("a@10.0.0.2", "blue", 5))),
@@ -101,7 +112,7 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ("leaving, without incarnation", seal(without_incarnation)),
         ("junk", b"junk".to_vec()),
         ("nothing", Vec::new()),
-        ("encrypted", protection("encrypted").seal_any(&alive("a@10.0.0.2", "blue", 5), 0)),
+        ("encrypted", protection("encrypted").seal(&alive("a@10.0.0.2", "blue", 5), 0)),
         ("too large", vec![0; DATAGRAM_BYTES_MAX + 1]),
     ]
 }
@@ -134,7 +145,7 @@ fn each_kind_of_datagram_has_a_counter() {
         outside, leaving: datagrams_not_allowed
         host name: datagrams_not_allowed
         leaving: datagrams_leave
-        leaving again: datagrams_leave
+        leaving again: datagrams_late
         after the leave message: datagrams_late
         leaving, other cluster: datagrams_other_cluster
         leaving, without incarnation: datagrams_unreadable
@@ -144,11 +155,11 @@ fn each_kind_of_datagram_has_a_counter() {
         too large: datagrams_unreadable
     "#]]
     .assert_eq(&table);
-    let changes = protocol.poll_changes(now.instant).unwrap();
+    let changes = protocol.poll_changes(now.instant + SECOND).unwrap();
     assert_eq!(changes.ttl, Some(TIMEOUT));
     assert_eq!(
         format!("{:?} {:?}", changes.upserts, changes.removals),
-        r#"[Ok(b@10.0.0.3{".unauthenticated": "", ".ttl": "30000"})] [Ok(a@10.0.0.2{".incarnation": "6", ".unauthenticated": ""})]"#
+        r#"[Ok(b@10.0.0.3{".ttl": "30000", ".unauthenticated": ""})] [Ok(a@10.0.0.2{".left": "", ".incarnation": "6", ".ttl": "30000", ".unauthenticated": ""})]"#
     );
 }
 
@@ -157,32 +168,32 @@ fn a_new_node_is_answered_within_20_ms_and_a_known_one_is_not() {
     let mut protocol = protocol(None, "plain");
     let start = now();
     assert_eq!(protocol.poll_transmit(start).len(), 2, "one heartbeat, and its copy for libcluster");
-    let regular = protocol.poll_timeout().unwrap();
-    let heartbeat = protection("plain").seal_any(&alive("a@10.0.0.2", "blue", 5), 0);
+    let regular = protocol.poll_timeout();
+    let heartbeat = protection("plain").seal(&alive("a@10.0.0.2", "blue", 5), 0);
     protocol.handle_datagram(start, HOST, &heartbeat);
-    protocol.poll_changes(start.instant);
-    let answer = protocol.poll_timeout().unwrap();
-    assert!(answer <= start.instant + ANSWER_DELAY_MAX);
+    protocol.poll_changes(start.instant + SECOND);
+    let answer = protocol.poll_timeout();
+    assert!(answer <= start.instant + Duration::from_millis(20));
     assert_eq!(protocol.poll_transmit(Now { instant: answer, ..start }).len(), 2);
     protocol.handle_datagram(start, HOST, &heartbeat);
-    protocol.poll_changes(start.instant + Duration::from_secs(1));
-    assert_eq!(protocol.poll_timeout(), Some(regular));
+    protocol.poll_changes(start.instant + 2 * SECOND);
+    assert_eq!(protocol.poll_timeout(), regular);
 }
 
 #[test]
 fn nothing_is_read_or_sent_until_the_secret_is_known() {
-    let mut protocol = Protocol::new(&Config::default(), 1, now());
+    let mut protocol = Protocol::new("lan", &Config::default(), 1, now());
     protocol.set_local(LocalNode::default().with_name(Some("me@h".parse().unwrap())), now().instant);
-    let datagram = protection("plain").seal_any(&alive("a@h", "", 5), 0);
+    let datagram = protection("plain").seal(&alive("a@h", "", 5), 0);
     assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::Unreadable);
-    assert!(protocol.poll_transmit(now()).is_empty() && protocol.poll_timeout().is_none());
+    assert!(protocol.poll_transmit(now()).is_empty());
 }
 
 #[test]
 fn the_list_of_other_clusters_is_limited() {
     let mut protocol = protocol(None, "plain");
     for number in 0..1_000 {
-        let datagram = protection("plain").seal_any(&alive("a@10.0.0.2", &format!("green{number}"), 1), 0);
+        let datagram = protection("plain").seal(&alive("a@10.0.0.2", &format!("green{number}"), 1), 0);
         assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::OtherCluster);
     }
     assert_eq!(protocol.other_clusters.len(), OTHER_CLUSTERS_MAX);
@@ -198,13 +209,13 @@ fn invalid_datagrams_change_nothing() {
         let (mut protocol, mut other) = (protocol(Some("10.0.0.0/8"), kind), named("a@10.0.0.2", 2, kind));
         let (start, protection) = (now(), protection(kind));
         exchange([&mut protocol, &mut other], start);
-        protocol.poll_transmit(Now { instant: start.instant + ANSWER_DELAY_MAX, ..start });
-        let before = format!("{:?}", protocol.poll_changes(start.instant).unwrap());
+        protocol.poll_transmit(after(start, SECOND));
+        let before = format!("{:?}", protocol.poll_changes(start.instant + SECOND).unwrap());
         let timeout = protocol.poll_timeout();
 
         // `allow` excludes the name in the damaged heartbeats, so that no random change makes them
         // acceptable.
-        let template = protection.seal_any(&alive("x@192.0.2.1", "blue", 7), 1);
+        let template = protection.seal(&alive("x@192.0.2.1", "blue", 7), 1);
         for number in 0..FLOOD {
             let mut datagram = template.clone();
             match number % 3 {
@@ -223,7 +234,7 @@ fn invalid_datagrams_change_nothing() {
         assert_eq!(protocol.poll_timeout(), timeout);
         assert!(protocol.poll_changes(start.instant + TIMEOUT / 2).is_none());
         other.request_heartbeat(start.instant);
-        let known = other.poll_transmit(Now { instant: start.instant + TIMEOUT, ..start }).remove(0).datagram;
+        let known = other.poll_transmit(Now { instant: start.instant + TIMEOUT, ..start }).remove(0);
         assert_eq!(protocol.handle_datagram(start, HOST, &known), Received::Accepted);
         assert_eq!(format!("{:?}", protocol.poll_changes(start.instant + TIMEOUT / 2).unwrap()), before);
     }
@@ -235,9 +246,10 @@ fn a_daemon_without_a_name_finds_the_others_immediately_and_is_no_member() {
     let now = now();
     assert_eq!(member.poll_transmit(now).len(), 2, "a heartbeat from before the start of the observer");
     exchange([&mut member, &mut observer], now);
-    assert!(member.poll_changes(now.instant).is_none_or(|changes| changes.upserts.is_empty()));
+    exchange([&mut member, &mut observer], after(now, Duration::from_millis(10)));
+    assert_eq!(upserts(&mut member, now), []);
     assert_eq!(
-        format!("{:?}", observer.poll_changes(now.instant).unwrap().upserts),
+        format!("{:?}", observer.poll_changes(now.instant + SECOND).unwrap().upserts),
         r#"[Ok(a@db.example{".incarnation": "0", ".source": "10.0.0.2", ".ttl": "30000"})]"#
     );
 }
@@ -268,6 +280,71 @@ fn rare_heartbeats_end_only_if_a_member_stays_unwatched() {
 fn an_encrypted_daemon_whose_node_is_absent_sends_a_readable_datagram() {
     let [mut absent, mut other] = [named("one@h", 1, "encrypted"), named("other@h", 2, "encrypted")];
     absent.set_local(absent.local.clone().with_present(false), now().instant);
-    let listening = absent.poll_transmit(now()).remove(0).datagram;
+    let listening = absent.poll_transmit(now()).remove(0);
     assert_eq!(other.handle_datagram(now(), HOST, &listening), Received::Probe);
+}
+
+/// Whether the detector is missing on one side or on both, nothing could check the recording.
+#[test]
+fn a_replayed_heartbeat_never_revives_a_node_without_detectors() {
+    for has_detector in [[false, false], [true, false], [false, true]] {
+        let start = |name, index: usize| {
+            let protocol = named(name, 1, "s");
+            if has_detector[index] { with_detector(protocol) } else { protocol }
+        };
+        let (mut receiver, mut sender, now) = (start("me@h", 0), start("a@h", 1), now());
+        let recording = sender.poll_transmit(now).remove(0);
+        assert_eq!(receiver.handle_datagram(now, HOST, &recording), Received::Accepted);
+        assert_eq!(upserts(&mut receiver, now).len(), 1);
+        assert_eq!(receiver.handle_datagram(now, HOST, &recording), Received::Duplicate);
+        let leave = sender.leave_message(now).unwrap();
+        assert_eq!(receiver.handle_datagram(now, HOST, &leave), Received::Leave);
+
+        for (seconds, expected) in [(2, Received::Late), (20, Received::Late), (600, Received::ClockSkew)] {
+            let later = after(now, seconds * SECOND);
+            assert_eq!(receiver.handle_datagram(later, HOST, &recording), expected);
+            assert_eq!(upserts(&mut receiver, later), []);
+
+            let mut restarted = Protocol::new("lan", &Config::default(), 1, later);
+            restarted.set_local(receiver.local.clone(), later.instant);
+            restarted.set_protection(protection("s"), later.instant);
+            assert_eq!(restarted.handle_datagram(later, HOST, &recording), expected);
+            assert_eq!(upserts(&mut restarted, later), []);
+        }
+    }
+}
+
+#[test]
+fn a_wrong_clock_gives_only_a_candidate_for_the_detector() {
+    let [mut receiver, mut sender] = ["me@h", "a@h"].map(|name| with_detector(named(name, 1, "s")));
+    let now = now();
+    let ahead = Now { wall: now.wall + 3_600 * SECOND, ..now };
+    let heartbeat = sender.poll_transmit(ahead).remove(0);
+    assert_eq!(receiver.handle_datagram(now, HOST, &heartbeat), Received::Unproven);
+    let [node] = upserts(&mut receiver, now).try_into().unwrap();
+    assert!(node.is_candidate());
+    assert_eq!(node.daemon(), Some(((HOST, 7950).into(), "lan")));
+
+    // The leave message may be a recording too, and the detector delivers its own.
+    let leave = sender.leave_message(ahead).unwrap();
+    assert_eq!(receiver.handle_datagram(now, HOST, &leave), Received::Late);
+    assert!(receiver.poll_changes(now.instant + TIMEOUT).is_none());
+}
+
+/// A few answers are enough for libcluster, because each daemon connects to the new node.
+#[test]
+fn few_daemons_answer_a_new_node() {
+    let members: Vec<_> = (0..100_u32).map(|number| (number, libcluster(&format!("n{number}@h")))).collect();
+    let answers = (0..100).filter(|seed| {
+        let (mut protocol, now) = (named("me@h", *seed, "plain"), now());
+        for (number, heartbeat) in &members {
+            protocol.handle_datagram(now, (*number).into(), heartbeat);
+        }
+        let later = after(now, SECOND);
+        protocol.poll_transmit(later);
+        protocol.handle_datagram(later, HOST, &libcluster("new@h"));
+        protocol.schedule.is_requested()
+    });
+    let answers = answers.count();
+    assert!((1..=10).contains(&answers), "{answers}");
 }

@@ -7,19 +7,18 @@ use std::{
 };
 
 use cluster_sdk::{Check, LocalNode};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::{
     clock::now,
     secrets::Secrets,
-    socket::{BUFFER_BYTES, OpenSocket},
+    socket::{BUFFER_BYTES, OpenSocket, SocketError},
 };
 use crate::{
-    allow::Allow,
     config::{Config, DEFAULT_GROUPS, StrategyKind},
     message::Content,
-    probe::{is_probe, new_probe},
-    protection::{Format, Protection, Stamp},
+    probe::new_probe,
+    protection::{Format, Opened, Protection},
     timestamps::timestamp,
 };
 
@@ -30,34 +29,33 @@ const LISTEN_MAX: Duration = Duration::from_secs(7);
 const LISTEN_ENOUGH: Duration = Duration::from_millis(1_500);
 /// Time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
-/// Maximum number of names, addresses or clusters of each kind.
-const OBSERVED_MAX: usize = 32;
-/// Maximum number of them in a message.
+/// Maximum number of names in a message.
 const SHOWN_MAX: usize = 4;
-/// Maximum time in the future at which a node can have started. A later start means that its clock is wrong.
-const AHEAD_MAX: Duration = Duration::from_secs(5);
-/// Incarnations from the year 2020 to 2100 are milliseconds since 1970.
-const TIMES: std::ops::Range<u64> = 1_577_836_800_000..4_102_444_800_000;
+/// Difference between two clocks that is worth a warning.
+const SKEW_MAX: Duration = Duration::from_secs(5);
 
-/// Summary of the received datagrams.
-#[derive(Debug, Default)]
-struct Traffic {
-    /// Whether the probe returned.
+/// Something wrong with another node's datagrams.
+struct Finding {
+    message: String,
+    help: String,
+    /// Whether it keeps the nodes apart, and so explains why no heartbeat of this cluster arrives.
+    is_fatal: bool,
+}
+
+/// Collects what the datagrams on the network reveal.
+struct Observer<'a> {
+    config: &'a Config,
+    kind: StrategyKind,
+    local: &'a LocalNode,
+    protection: Protection,
+    /// Whether our own probe has returned.
     has_probe: bool,
-    /// Nodes of this cluster with their incarnations.
-    nodes: BTreeMap<String, Option<u64>>,
-    /// Senders of unreadable datagrams.
-    unreadable: BTreeMap<Format, BTreeSet<Ipv4Addr>>,
-    /// Other clusters, with one sender of each.
-    clusters: BTreeMap<String, Ipv4Addr>,
-    /// Names that `allow` excludes.
-    not_allowed: BTreeSet<String>,
-    /// Senders that use the own name, by incarnation.
-    own: BTreeMap<u64, Ipv4Addr>,
-    /// Senders to groups that are not configured.
-    elsewhere: BTreeMap<Ipv4Addr, Ipv4Addr>,
-    /// Nodes whose authenticated timestamps differ too much from the clock.
-    skewed: BTreeMap<String, Duration>,
+    /// Some nodes of this cluster.
+    nodes: BTreeSet<String>,
+    /// First incarnation that was seen with the local node's name.
+    own_incarnation: Option<u64>,
+    /// First finding of each check.
+    findings: BTreeMap<&'static str, Finding>,
 }
 
 /// Observes the network for a while.
@@ -80,72 +78,80 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
         } else {
             Check::pass("multicast", "this machine has no multicast, and the seeds replace it")
         });
-        if config.unicast.is_empty() {
-            return checks;
-        }
+        return checks;
     }
-    let mut observer = Observer { config, local, protection, traffic: Traffic::default() };
+    let mut observer = Observer {
+        config,
+        kind,
+        local,
+        protection,
+        has_probe: false,
+        nodes: BTreeSet::new(),
+        own_incarnation: (local.incarnation > 0).then_some(local.incarnation),
+        findings: BTreeMap::new(),
+    };
     let sent = observer.listen(&socket).await;
-    let traffic = observer.traffic;
-    if socket.group_error.is_none() {
-        checks.push(check_group(config, &traffic, sent));
+    checks.push(observer.check_group(sent));
+    if !config.secrets(kind).is_empty() && !observer.findings.contains_key("secret") {
+        checks.push(Check::pass("secret", "the secret is readable, and no other secret is in use here"));
     }
-    checks.extend(check_secret(config, kind, &traffic));
-    checks.extend(check_cluster(local, &traffic));
-    checks.extend(check_excluded(config, &traffic));
-    checks.extend(check_name(local, &traffic));
-    checks.extend(check_clocks(&traffic));
-    if !traffic.nodes.is_empty() {
-        checks.push(Check::pass("heartbeats", format!("received from {}", shown(traffic.nodes.keys()))));
+
+    // With seeds, a healthy node may hear nobody.
+    let is_alone = observer.nodes.is_empty() && config.unicast.is_empty();
+    for (name, Finding { message, help, is_fatal }) in observer.findings {
+        checks.push(match name {
+            "same name" => Check::fail(name, message, help),
+            _ if is_fatal && is_alone => Check::fail(name, message, help),
+            // Several clusters may well share a network.
+            "cluster" => Check::pass(name, format!("{message}; they ignore each other")),
+            _ => Check::warn(name, message, help),
+        });
+    }
+    if !observer.nodes.is_empty() {
+        checks.push(Check::pass("heartbeats", format!("received from {}", shown(observer.nodes.iter()))));
     }
     checks
 }
 
-struct Observer<'a> {
-    config: &'a Config,
-    local: &'a LocalNode,
-    protection: Protection,
-    traffic: Traffic,
-}
-
 impl Observer<'_> {
-    /// Sends probes and receives. Returns the error if no probe could be sent.
-    async fn listen(&mut self, socket: &OpenSocket) -> Result<(), (String, &'static str)> {
+    /// Sends probes and receives. Returns the error if the last probe could not be sent.
+    async fn listen(&mut self, socket: &OpenSocket) -> Result<(), SocketError> {
+        let config = self.config;
         let probe = new_probe(fastrand::u32(..));
-        let elsewhere = other_groups(self.config);
+        let elsewhere = other_groups(config);
         let began = Instant::now();
-        let interval = self.config.heartbeat_interval.get().saturating_mul(3) / 2;
-        let deadline = began + interval.clamp(LISTEN_MIN, LISTEN_MAX);
-        let groups = self.config.multicast_addr.iter();
-        let groups: Vec<_> = groups.map(|group| SocketAddrV4::new(*group, self.config.port.get())).collect();
-        let (mut sent, mut due) = (Ok(()), began);
+        let longest = (config.heartbeat_interval.get().saturating_mul(3) / 2).clamp(LISTEN_MIN, LISTEN_MAX);
+        let mut sent = Ok(());
+        let mut probe_at = began;
         let mut buffer = vec![0; BUFFER_BYTES];
-        while Instant::now() < deadline {
-            let is_enough = self.traffic.has_probe && !self.traffic.nodes.is_empty();
-            if is_enough && began.elapsed() >= LISTEN_ENOUGH {
-                break;
-            }
-            let sends = Instant::now() >= due && !self.traffic.has_probe && socket.group_error.is_none();
-            if sends {
-                let results = groups.iter().map(|group| socket.send_to_group(&probe, *group));
-                let result = results.fold(Ok(false), Result::and);
-                sent = result.map(|_taken| ()).map_err(|err| (err.to_string(), err.help));
-                due = Instant::now() + PROBE_INTERVAL;
+
+        while began.elapsed() < if self.has_probe && !self.nodes.is_empty() { LISTEN_ENOUGH } else { longest }
+        {
+            if !self.has_probe && Instant::now() >= probe_at {
+                let mut groups =
+                    config.multicast_addr.iter().map(|it| SocketAddrV4::new(*it, config.port.get()));
+                sent = groups.try_for_each(|group| socket.send_to_group(&probe, group).map(drop));
+                probe_at = Instant::now() + PROBE_INTERVAL;
             }
             // Datagrams of the other groups are received when this ends.
-            let _timeout = timeout_at(deadline.min(Instant::now() + PROBE_INTERVAL), socket.ready()).await;
+            let _timeout = timeout(PROBE_INTERVAL, socket.ready()).await;
             while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                 let datagram = buffer.get(..bytes).unwrap_or_default();
-                if datagram == probe {
-                    self.traffic.has_probe = true;
-                } else {
-                    self.observe(datagram, *from.ip());
-                }
+                self.has_probe |= datagram == probe;
+                self.observe(datagram, from);
             }
             for (group, socket) in &elsewhere {
                 while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                     if Format::of(buffer.get(..bytes).unwrap_or_default()) != Format::Unknown {
-                        self.traffic.elsewhere.insert(*group, *from.ip());
+                        let groups = shown(config.multicast_addr.iter());
+                        let message =
+                            format!("{from} sends heartbeats to {group}, but this topology uses {groups}");
+                        self.add(
+                            "group",
+                            message,
+                            &format!("remove multicast_addr, or add \"{group}\" to it"),
+                            true,
+                        );
                     }
                 }
             }
@@ -154,50 +160,114 @@ impl Observer<'_> {
     }
 
     fn observe(&mut self, datagram: &[u8], from: Ipv4Addr) {
-        let traffic = &mut self.traffic;
-        let (format, mut buffer) = (Format::of(datagram), Vec::new());
-        if is_probe(datagram) {
+        let mut buffer = Vec::new();
+        let Some(Opened { message, timestamp: sent_at }) = self.protection.open(datagram, &mut buffer) else {
+            return self.observe_unreadable(Format::of(datagram), from);
+        };
+        let Content::Heartbeat(_, sender) = message.content else { return };
+        let name = message.sender;
+        let own_cluster = &self.local.cluster;
+
+        if let Some(other) = message.cluster.filter(|cluster| cluster != own_cluster) {
+            let message =
+                format!("{from} belongs to cluster {other:.80?}, and this node to cluster {own_cluster:?}");
+            let help =
+                format!("if both belong together, set cluster = {other:.80?} here, or {own_cluster:?} there");
+            return self.add("cluster", message, &help, true);
+        }
+        if self.local.name.as_ref() == Some(&name) {
+            if message.incarnation.is_some_and(|it| it != *self.own_incarnation.get_or_insert(it)) {
+                let message = format!("two nodes use the name {name}, one of them at {from}");
+                self.add("same name", message, "give each node its own name in [node]", true);
+            }
             return;
         }
-        let Some(opened) = self.protection.open(datagram, &mut buffer) else {
-            let senders = traffic.unreadable.entry(format).or_default();
-            if format != Format::Unknown && senders.len() < OBSERVED_MAX {
-                senders.insert(from);
-            }
-            return;
-        };
-        let message = opened.message;
-        if !matches!(message.content, Content::Heartbeat(_)) {
-            return;
+        if !self.config.allow().contains(name.host()) {
+            let help = "if this node belongs here, add its network to allow";
+            return self.add("allow", format!("the option allow excludes {name}"), help, false);
         }
-        let name = message.sender.to_string();
-        let cluster = message.cluster.filter(|cluster| *cluster != self.local.cluster);
-        let skew = match opened.stamp {
-            Some(Stamp::Time(time)) => Some(time.abs_diff(timestamp(now().wall))),
-            Some(Stamp::Header(_)) | None => None,
-        };
-        let skew = skew.map(Duration::from_millis).filter(|skew| *skew > self.config.max_clock_skew.get());
-        if let Some(cluster) = cluster {
-            insert(&mut traffic.clusters, cluster.into_owned(), from);
-        } else if let Some(skew) = skew {
-            insert(&mut traffic.skewed, name, skew);
-        } else if self.local.name.as_ref() == Some(&message.sender) {
-            if let Some(incarnation) = message.incarnation {
-                insert(&mut traffic.own, incarnation, from);
-            }
-        } else if !Allow::new(self.config.allow.clone()).host(message.sender.host()) {
-            if traffic.not_allowed.len() < OBSERVED_MAX {
-                traffic.not_allowed.insert(name);
-            }
-        } else {
-            insert(&mut traffic.nodes, name, message.incarnation);
+
+        let skew = Duration::from_millis(sent_at.map_or(0, |at| at.abs_diff(timestamp(now().wall))));
+        // Two failure detectors find each other whatever their clocks show.
+        let have_detectors =
+            self.local.detector_port.is_some() && sender.is_some_and(|it| it.detector.is_some());
+        let is_ignored = skew > self.config.max_clock_skew.get() && !have_detectors;
+        if skew > SKEW_MAX || is_ignored {
+            let consequence = if is_ignored { ", so its heartbeats are ignored" } else { "" };
+            let message = format!("the clock of {name} differs by {} s{consequence}", skew.as_secs());
+            let help = "synchronize both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'";
+            self.add("clocks", message, help, is_ignored);
+        }
+        if !is_ignored && self.nodes.len() <= SHOWN_MAX {
+            self.nodes.insert(name.to_string());
         }
     }
-}
 
-fn insert<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V) {
-    if map.len() < OBSERVED_MAX {
-        map.insert(key, value);
+    /// Finds out whether the sender uses another strategy or another secret.
+    fn observe_unreadable(&mut self, format: Format, from: Ipv4Addr) {
+        let (message, help) = match (self.kind, format) {
+            (_, Format::Unknown) => return,
+            (StrategyKind::Gossip, Format::Authenticated) => (
+                format!("{from} uses the strategy authenticated_gossip, and this topology uses gossip"),
+                "set strategy = \"authenticated_gossip\" here",
+            ),
+            (StrategyKind::Authenticated, Format::Plain | Format::Encrypted) => (
+                format!("{from} uses the strategy gossip, and this topology uses authenticated_gossip"),
+                "set strategy = \"authenticated_gossip\" there; in libcluster: Cluster.Strategy.AuthenticatedGossip",
+            ),
+            (StrategyKind::Gossip, Format::Plain) => (
+                format!("heartbeats of {from} are not encrypted, but this topology has a secret"),
+                "set the same secret there",
+            ),
+            (StrategyKind::Gossip, Format::Encrypted) if self.config.secret.is_empty() => (
+                format!("heartbeats of {from} are encrypted, but this topology has no secret"),
+                "set the same secret here",
+            ),
+            _ => (
+                format!("heartbeats of {from} are protected with another secret"),
+                "give all nodes the same secret; also compare the line breaks in the files",
+            ),
+        };
+        self.add("secret", message, help, true);
+    }
+
+    fn add(&mut self, check: &'static str, message: String, help: &str, is_fatal: bool) {
+        self.findings.entry(check).or_insert_with(|| Finding { message, help: help.to_owned(), is_fatal });
+    }
+
+    /// Checks whether sent datagrams return.
+    fn check_group(&self, sent: Result<(), SocketError>) -> Check {
+        let Config { if_addr, port, .. } = self.config;
+        let name = if self.config.broadcast_only { "broadcast" } else { "multicast" };
+        let groups = shown(self.config.multicast_addr.iter());
+        if self.has_probe {
+            let by = self.config.multicast_if.map(|address| format!(" on the interface of {address}"));
+            return Check::pass(name, format!("datagrams to {groups} return{}", by.unwrap_or_default()));
+        }
+        if !self.config.needs_multicast() {
+            return Check::pass(name, format!("this machine has no {name}, and the seeds replace it"));
+        }
+        if let Err(err) = sent {
+            return Check::fail(name, err.to_string(), err.help);
+        }
+        if !if_addr.is_unspecified() {
+            let message = format!("a socket bound to if_addr {if_addr} receives no {name} on Linux");
+            return Check::fail(
+                name,
+                message,
+                format!("set multicast_if = \"{if_addr}\" instead of if_addr"),
+            );
+        }
+        let message = format!("{name} is blocked: no datagram to {groups} returns, not even to this machine");
+        let help = format!(
+            "allow UDP port {port} to {groups} in the firewall of this machine ('nft list ruleset' shows it), set \
+             multicast_if to the address of an interface that carries multicast, or list some seeds in unicast"
+        );
+        if self.nodes.is_empty() {
+            Check::fail(name, message, help)
+        } else {
+            Check::warn(name, message, help)
+        }
     }
 }
 
@@ -212,140 +282,6 @@ fn other_groups(config: &Config) -> Vec<(Ipv4Addr, OpenSocket)> {
         socket.map(|socket| (group, socket))
     };
     others.filter_map(open).collect()
-}
-
-/// Creates a check that fails if no heartbeat of another node arrives, and warns otherwise.
-fn problem(name: &str, traffic: &Traffic, message: String, help: String) -> Check {
-    if traffic.nodes.is_empty() { Check::fail(name, message, help) } else { Check::warn(name, message, help) }
-}
-
-/// Checks whether sent datagrams return.
-fn check_group(config: &Config, traffic: &Traffic, sent: Result<(), (String, &'static str)>) -> Check {
-    let name = if config.broadcast_only { "broadcast" } else { "multicast" };
-    let groups = shown(config.multicast_addr.iter());
-    if traffic.has_probe {
-        let by = config.multicast_if.map(|address| format!(" on the interface of {address}"));
-        return Check::pass(name, format!("datagrams to {groups} return{}", by.unwrap_or_default()));
-    }
-    if let Err((message, help)) = sent {
-        return Check::fail(name, message, help);
-    }
-    if !config.if_addr.is_unspecified() {
-        let message = format!("a socket bound to if_addr {} receives no {name} on Linux", config.if_addr);
-        return Check::fail(
-            name,
-            message,
-            format!("set multicast_if = \"{}\" instead of if_addr", config.if_addr),
-        );
-    }
-    let message = format!("{name} is blocked: no datagram to {groups} returns, not even to this machine");
-    let help = format!(
-        "allow UDP port {} to {groups} in the firewall of this machine ('nft list ruleset' shows it), set multicast_if \
-         to the address of an interface that carries multicast, or list the nodes in unicast",
-        config.port
-    );
-    if config.unicast.is_empty() {
-        problem(name, traffic, message, help)
-    } else {
-        Check::warn(name, message, help)
-    }
-}
-
-/// Checks whether other nodes use another strategy or another secret.
-fn check_secret(config: &Config, kind: StrategyKind, traffic: &Traffic) -> Option<Check> {
-    let unreadable = traffic.unreadable.iter().find_map(|(format, from)| Some((*format, from.first()?)));
-    let is_protected = kind == StrategyKind::Authenticated || !config.secret.is_empty();
-    let Some((format, from)) = unreadable else {
-        return is_protected
-            .then(|| Check::pass("secret", "the secret is readable, and no other secret is in use here"));
-    };
-    let (message, help) = match (kind, format) {
-        (StrategyKind::Gossip, Format::Authenticated) => (
-            format!("{from} uses the strategy authenticated_gossip, and this topology uses gossip"),
-            "set strategy = \"authenticated_gossip\" here",
-        ),
-        (StrategyKind::Authenticated, Format::Plain | Format::Encrypted) => (
-            format!("{from} uses the strategy gossip, and this topology uses authenticated_gossip"),
-            "set strategy = \"authenticated_gossip\" there; in libcluster: Cluster.Strategy.AuthenticatedGossip",
-        ),
-        (StrategyKind::Gossip, Format::Plain) => (
-            format!("heartbeats of {from} are not encrypted, but this topology has a secret"),
-            "set the same secret there",
-        ),
-        (StrategyKind::Gossip, Format::Encrypted) if !is_protected => (
-            format!("heartbeats of {from} are encrypted, but this topology has no secret"),
-            "set the same secret here",
-        ),
-        _ => (
-            format!("heartbeats of {from} are protected with another secret"),
-            "give all nodes the same secret; also compare the line breaks in the files",
-        ),
-    };
-    Some(problem("secret", traffic, message, help.to_owned()))
-}
-
-fn check_cluster(local: &LocalNode, traffic: &Traffic) -> Option<Check> {
-    let (other, from) = traffic.clusters.first_key_value()?;
-    let other: String = other.chars().take(80).collect();
-    let message =
-        format!("{from} belongs to cluster {other:?}, and this node to cluster {:?}", local.cluster);
-    if traffic.nodes.is_empty() {
-        let help =
-            format!("if both belong together, set cluster = {other:?} here, or {:?} there", local.cluster);
-        Some(Check::fail("cluster", message, help))
-    } else {
-        Some(Check::pass("cluster", format!("{message}; they ignore each other")))
-    }
-}
-
-/// Checks whether nodes are excluded by the configuration.
-fn check_excluded(config: &Config, traffic: &Traffic) -> Vec<Check> {
-    let mut checks = Vec::new();
-    for (group, from) in &traffic.elsewhere {
-        let groups = shown(config.multicast_addr.iter());
-        let message = format!("{from} sends heartbeats to {group}, but this topology uses {groups}");
-        let help = format!("remove multicast_addr, or add \"{group}\" to it");
-        checks.push(problem("group", traffic, message, help));
-    }
-    if !traffic.not_allowed.is_empty() {
-        let message = format!("the option allow excludes {}", shown(traffic.not_allowed.iter()));
-        checks.push(Check::warn("allow", message, "if these nodes belong here, add their networks to allow"));
-    }
-    checks
-}
-
-fn check_name(local: &LocalNode, traffic: &Traffic) -> Option<Check> {
-    let mut incarnations: BTreeSet<u64> = traffic.own.keys().copied().collect();
-    incarnations.extend((local.incarnation > 0).then_some(local.incarnation));
-    if incarnations.len() < 2 {
-        return None;
-    }
-    let name = local.name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let from: BTreeSet<_> = traffic.own.values().collect();
-    let message = format!("{} nodes use the name {name}, at {}", incarnations.len(), shown(from.into_iter()));
-    Some(Check::fail("same name", message, "give each node its own name in [node]"))
-}
-
-/// Checks whether the clocks agree. Incarnations are times by the clock of each machine.
-fn check_clocks(traffic: &Traffic) -> Option<Check> {
-    let help = "synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'";
-    if let Some((name, skew)) = traffic.skewed.first_key_value() {
-        let message =
-            format!("the clock of {name} differs by {} s, so its heartbeats are ignored", skew.as_secs());
-        return Some(Check::fail("clocks", message, help));
-    }
-    let starts = traffic.nodes.iter().filter_map(|(name, start)| Some((name, (*start)?)));
-    let times: Vec<_> = starts.filter(|(_, start)| TIMES.contains(start)).collect();
-    let (name, latest) = times.iter().max_by_key(|(_, start)| *start)?;
-    let ahead = Duration::from_millis(latest.saturating_sub(timestamp(now().wall)));
-    if ahead > AHEAD_MAX {
-        let message = format!(
-            "{name} started {} s in the future: its clock is ahead, or this one is behind",
-            ahead.as_secs()
-        );
-        return Some(Check::warn("clocks", message, help));
-    }
-    Some(Check::pass("clocks", format!("none of {} nodes started in the future", times.len())))
 }
 
 fn shown<T: ToString>(values: impl ExactSizeIterator<Item = T>) -> String {

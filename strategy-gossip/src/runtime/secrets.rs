@@ -1,7 +1,8 @@
 //! Reads the secrets of a topology repeatedly, because files may change.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 use cluster_sdk::{Error, Reason, Secret};
-use sha2::{Digest as _, Sha256};
 
 use crate::{
     config::{Config, StrategyKind},
@@ -16,12 +17,19 @@ pub(super) struct Secrets {
     /// Whether the secrets are hexadecimal.
     is_hex: bool,
     /// Hash of the current secrets, to detect a change.
-    hash: Option<[u8; 32]>,
+    hash: Option<u64>,
+    hasher: RandomState,
 }
 
 impl Secrets {
     pub(super) fn new(config: &Config, kind: StrategyKind) -> Self {
-        Self { kind, sources: config.secrets(kind), is_hex: config.secret_is_hex, hash: None }
+        Self {
+            kind,
+            sources: config.secrets(kind),
+            is_hex: config.secret_is_hex,
+            hash: None,
+            hasher: RandomState::new(),
+        }
     }
 
     /// Reads the secrets. Returns the protection if it has changed.
@@ -44,12 +52,7 @@ impl Secrets {
             Reason::from("the secret is not hexadecimal")
                 .with_help("write 0x and two digits for each byte, or remove secret_is_hex")
         })?;
-        let mut hasher = Sha256::new();
-        for secret in &secrets {
-            hasher.update(secret.len().to_be_bytes());
-            hasher.update(secret);
-        }
-        if self.hash.replace(hasher.finalize().into()) == self.hash {
+        if self.hash.replace(self.hasher.hash_one(&secrets)) == self.hash {
             return Ok(None);
         }
         Ok(Some(match self.kind {

@@ -1,7 +1,7 @@
 //! Running topology: connects the protocol with the sockets and the daemon.
 
 use std::{
-    hash::{BuildHasher as _, RandomState},
+    collections::BTreeMap,
     net::Ipv4Addr,
     time::{Duration, Instant},
 };
@@ -9,18 +9,12 @@ use std::{
 use cluster_sdk::{Context, Now, Reason};
 use tokio::time::sleep;
 
-use super::{
-    clock::now,
-    resolver::Answer,
-    secrets::Secrets,
-    socket::BUFFER_BYTES,
-    transport::{Sent, Transport},
-};
+use super::{clock::now, secrets::Secrets, socket::BUFFER_BYTES, transport::Transport};
 use crate::{
     config::{Config, StrategyKind},
     health::{Problem, Problems},
     protection::Format,
-    protocol::{ALL, Protocol, Received, Tally},
+    protocol::{Protocol, Received},
 };
 
 /// Maximum number of datagrams that are received before the clock is read again.
@@ -56,13 +50,8 @@ pub(super) struct RunningTopology {
     /// End of the first heartbeat interval, if it is in the future. Until then, nodes may still be unknown.
     complete_at: Option<Instant>,
     health: Problems,
-    /// Address from which own heartbeats return.
-    own_address: Option<Ipv4Addr>,
     /// Time of the last change of the local node.
     local_since: Instant,
-    /// Results that have been logged. Only the first datagram with each result is logged, and the counters
-    /// contain all.
-    logged: Vec<Received>,
     /// Formats of unreadable datagrams that were logged.
     logged_formats: Vec<Format>,
     /// Whether the local node is part of the cluster.
@@ -73,17 +62,14 @@ pub(super) struct RunningTopology {
 impl RunningTopology {
     pub(super) fn new(config: Config, kind: StrategyKind, ctx: Context, now: Now) -> Self {
         let mut session = Self {
-            // The keys of this hasher come from the random generator of the system.
-            protocol: Protocol::new(&config, RandomState::new().hash_one(now.wall), now),
-            transport: Transport::new(&config, kind == StrategyKind::Authenticated, now.instant),
+            protocol: Protocol::new(ctx.topology(), &config, fastrand::u64(..), now),
+            transport: Transport::new(&config, now.instant),
             secrets: Secrets::new(&config, kind),
             secret_due: now.instant,
             received_at: now.instant,
             complete_at: now.instant.checked_add(config.heartbeat_interval.get()),
             health: Problems::default(),
-            own_address: None,
             local_since: now.instant,
-            logged: Vec::new(),
             logged_formats: Vec::new(),
             is_present: true,
             buffer: vec![0; BUFFER_BYTES],
@@ -100,10 +86,6 @@ impl RunningTopology {
         if std::mem::replace(&mut self.is_present, local.present) && !local.present {
             tracing::info!("gossip only receives until the local node is part of the cluster");
         }
-        if !self.protocol.is_announced() {
-            // Until now, no own heartbeat could return.
-            self.received_at = now;
-        }
         match self.protocol.try_set_local(local, now) {
             Ok(()) => self.health.clear(Problem::Size),
             Err(too_large) => {
@@ -112,21 +94,6 @@ impl RunningTopology {
             }
         }
         self.local_since = now;
-    }
-
-    /// Handles the addresses of a name in `unicast`. If a name cannot be resolved, its last addresses remain
-    /// in use.
-    pub(super) fn handle_answer(&mut self, now: Instant, answer: Answer) {
-        let problem = Problem::Resolve(answer.target);
-        match answer.addresses {
-            Err(reason) => self.health.set(problem, reason),
-            Ok(addresses) => {
-                self.health.clear(problem);
-                if self.transport.set_resolved(answer.target, addresses) {
-                    self.protocol.request_heartbeat(now);
-                }
-            }
-        }
     }
 
     /// Handles everything that is due. Returns when to call this method again.
@@ -138,8 +105,9 @@ impl RunningTopology {
         if self.transport.retry_at().is_some_and(|due| at >= due) {
             self.open(at);
         }
-        let sent = self.transport.send(at, self.protocol.poll_transmit(now), &mut self.health);
-        self.count_sent(sent);
+        for datagram in self.protocol.poll_transmit(now) {
+            self.send(at, &datagram);
+        }
         if let Some(changes) = self.protocol.poll_changes(at)
             && let Err(refused) = self.ctx.apply(changes)
         {
@@ -149,26 +117,26 @@ impl RunningTopology {
         if self.silence_due().is_some_and(|due| at >= due) {
             self.handle_silence(at);
         }
-        self.health.handle_timeout(at);
         self.complete_at.take_if(|due| at >= *due);
-        // A watcher cannot distinguish a cluster without nodes from one that it does not reach.
-        if self.complete_at.is_none() && self.protocol.awaits_first_node() {
-            let help = "start a node, or check `unicast`, `port` and `secret`";
+        // A watcher cannot distinguish a cluster without nodes from one that it does not reach. With seeds, the
+        // daemon itself reports that.
+        if self.complete_at.is_none() && self.protocol.awaits_first_node() && self.config.unicast.is_empty() {
+            let help =
+                "start a node, or check `port` and `secret`; without multicast, list some seeds in `unicast`";
             self.health.set(Problem::NoNode, Reason::new("no node has answered yet").with_help(help));
         } else if self.health.has(Problem::NoNode) {
             self.health.clear(Problem::NoNode);
             self.complete_at = Some(at + FIRST_LIST_TIME);
         }
-        match self.health.reason() {
+        match self.health.reason(at) {
             Some(reason) => self.ctx.degraded(reason),
             None if self.complete_at.is_some() => {}
             None => self.ctx.healthy(),
         }
         let due = [
             self.transport.retry_at(),
-            self.protocol.poll_timeout(),
+            Some(self.protocol.poll_timeout()),
             self.silence_due(),
-            self.health.poll_timeout(),
             self.complete_at,
         ];
         due.into_iter().flatten().fold(self.secret_due, Instant::min)
@@ -189,9 +157,7 @@ impl RunningTopology {
     }
 
     fn open(&mut self, now: Instant) {
-        if let Some(port) = self.transport.open(now, &self.config, &mut self.health) {
-            self.protocol.set_private_port(port);
-        }
+        self.transport.open(now, &self.config, &mut self.health);
         self.received_at = now;
         self.protocol.request_heartbeat(now);
     }
@@ -200,7 +166,7 @@ impl RunningTopology {
     /// return.
     fn silence_due(&self) -> Option<Instant> {
         let problems = [Problem::Secret, Problem::Socket, Problem::Send];
-        let is_expected = self.protocol.is_announced()
+        let is_expected = self.config.needs_multicast()
             && !self.config.broadcast_only
             && self.transport.is_open()
             && !problems.iter().any(|problem| self.health.has(*problem));
@@ -226,7 +192,7 @@ impl RunningTopology {
 
     /// Receives a batch of datagrams. Returns whether there may be more.
     pub(super) fn handle_ready(&mut self, now: Now) -> bool {
-        let mut tally = Tally::default();
+        let mut tally = BTreeMap::<Received, u64>::new();
         let mut count = 0;
         while count < BATCH_DATAGRAMS_MAX {
             match self.transport.try_receive(&mut self.buffer) {
@@ -234,11 +200,11 @@ impl RunningTopology {
                     count += 1;
                     let datagram = self.buffer.get(..bytes).unwrap_or_default();
                     let received = self.protocol.handle_datagram(now, from, datagram);
-                    tally.add(received);
+                    *tally.entry(received).or_default() += 1;
                     if received == Received::Unreadable {
-                        log_format(&mut self.logged_formats, Format::of(datagram), *from.ip());
+                        log_format(&mut self.logged_formats, Format::of(datagram), from);
                     }
-                    self.handle_received(now.instant, *from.ip(), received);
+                    self.handle_received(now.instant, from, received);
                 }
                 Ok(None) => break,
                 Err(err) => {
@@ -247,13 +213,10 @@ impl RunningTopology {
                 }
             }
         }
-        for (received, count) in tally.iter() {
+        for (received, count) in tally {
             self.ctx.count(received.counter(), count);
-            if self.logged.len() < ALL.len() && !self.logged.contains(&received) {
-                self.logged.push(received);
-                tracing::debug!(counter = received.counter(), "first datagram of its kind");
-            }
-            if received.is_message() {
+            // Any message shows that the network carries heartbeats.
+            if received != Received::Unreadable {
                 self.received_at = now.instant;
                 self.health.clear(Problem::Silence);
             }
@@ -264,22 +227,17 @@ impl RunningTopology {
     /// Reports problems that a datagram reveals.
     fn handle_received(&mut self, now: Instant, from: Ipv4Addr, received: Received) {
         let (problem, reason) = match received {
-            Received::Own => {
-                self.own_address = Some(from);
-                return;
-            }
             Received::Namesake if now.saturating_duration_since(self.local_since) >= LATE_MAX => {
                 let Some(name) = self.ctx.local().name else { return };
-                let own = self.own_address.map_or_else(String::new, |address| format!(" at {address}"));
-                let reason = format!("two nodes use the name {name}: this node{own}, and a node at {from}");
+                let reason = format!("two nodes use the name {name}: this node, and a node at {from}");
                 (Problem::Namesake, Reason::new(reason).with_help("give each node its own name"))
             }
             Received::ClockSkew => {
                 let skew = self.config.max_clock_skew;
-                let reason = format!(
-                    "heartbeats of libcluster at {from} are ignored: its clock differs by more than {skew}"
-                );
-                (Problem::Clock, Reason::new(reason).with_help("synchronise the clocks with NTP"))
+                let reason =
+                    format!("heartbeats from {from} are ignored: its clock differs by more than {skew}");
+                let help = "synchronize the clocks with NTP, or run the failure detector on both nodes";
+                (Problem::Clock, Reason::new(reason).with_help(help))
             }
             Received::OverHostMax => {
                 let reason = format!("new nodes at {from} are ignored: too many nodes are known there");
@@ -305,11 +263,9 @@ impl RunningTopology {
         self.transport.close(now, err, &mut self.health);
     }
 
-    fn count_sent(&self, count: Sent) {
-        for (counter, count) in [("datagrams_sent", count.sent), ("datagrams_unsent", count.dropped)] {
-            if count > 0 {
-                self.ctx.count(counter, count);
-            }
+    fn send(&mut self, now: Instant, datagram: &[u8]) {
+        for counter in self.transport.send(now, datagram, &mut self.health) {
+            self.ctx.count(counter, 1);
         }
     }
 
@@ -320,8 +276,7 @@ impl RunningTopology {
                 sleep(LEAVE_INTERVAL).await;
             }
             let Some(leave) = self.protocol.leave_message(now()) else { return };
-            let sent = self.transport.send(now().instant, vec![leave], &mut self.health);
-            self.count_sent(sent);
+            self.send(now().instant, &leave);
         }
     }
 }

@@ -1,26 +1,20 @@
-//! UDP sockets: one with the port and the options of libcluster, and a private one.
+//! UDP socket with the port and the options of libcluster.
 //!
-//! Several processes can share the first port, and only one of them receives a unicast datagram. So challenges
-//! and their answers also go to the private port. They come from the private port too, so that a stateful firewall
-//! takes them for replies. With seeds, heartbeats are unicast too, and need the [`relay`].
+//! All datagrams are multicast or broadcast, so every process that shares the port receives them.
 
 use std::{
-    fmt,
     io::{self, ErrorKind},
     net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket as StdUdpSocket},
 };
 
-use cluster_datagram::SpareSocket;
 use cluster_sdk::Reason;
-use socket2::SockRef;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
 
-use super::relay::{self, Relay};
 use crate::{config::Config, platform, protection::DATAGRAM_BYTES_MAX};
 
 /// Size of a buffer for one datagram. The last byte reveals a datagram that is too long.
-pub(super) const BUFFER_BYTES: usize = relay::HEADER_BYTES + DATAGRAM_BYTES_MAX + 1;
+pub(super) const BUFFER_BYTES: usize = DATAGRAM_BYTES_MAX + 1;
 /// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its
 /// settings allow.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
@@ -28,12 +22,8 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// Open socket.
 #[derive(Debug)]
 pub(super) struct OpenSocket {
-    shared: UdpSocket,
-    relay: Option<Relay>,
-    private: Option<UdpSocket>,
-    spare: SpareSocket,
-    if_addr: Ipv4Addr,
-    /// Why a multicast group could not be joined. Unicast still works.
+    socket: UdpSocket,
+    /// Why a multicast group could not be joined.
     pub(super) group_error: Option<SocketError>,
 }
 
@@ -46,8 +36,8 @@ pub(super) struct SocketError {
     source: io::Error,
 }
 
-const OTHER_INTERFACE: &str = "set multicast_if to the address of an interface that carries multicast, or list the \
-                               nodes in unicast";
+const OTHER_INTERFACE: &str = "set multicast_if to the address of an interface that carries multicast, or list some \
+                               seeds in unicast";
 
 impl SocketError {
     /// Returns the error with its fix.
@@ -68,90 +58,35 @@ impl OpenSocket {
             tracing::debug!(%err, "receive buffer keeps its size");
         }
         let address = SocketAddrV4::new(config.if_addr, config.port.get());
-        let relay = bind(&socket, address, config)
-            .map_err(|source| error(format!("bind {address}"), source, bind_help))?;
+        platform::share_port(&socket).map_err(failed)?;
+        socket.bind(&address.into()).map_err(|source| error(format!("bind {address}"), source, bind_help))?;
         let group_error = if config.broadcast_only { None } else { join(&socket, config).err() };
-        let shared = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
-        Ok(Self {
-            shared,
-            relay,
-            private: None,
-            spare: SpareSocket::default(),
-            if_addr: config.if_addr,
-            group_error,
-        })
-    }
-
-    /// Opens the private socket, and returns its port.
-    pub(super) fn open_private(&mut self) -> Result<u16, SocketError> {
-        let mut open = || {
-            let socket = StdUdpSocket::bind((self.if_addr, 0))?;
-            socket.set_nonblocking(true)?;
-            drop(SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
-            Ok(self.private.insert(UdpSocket::from_std(socket)?).local_addr()?.port())
-        };
-        open().map_err(|source| error("open a second UDP socket", source, bind_help))
+        let socket = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
+        Ok(Self { socket, group_error })
     }
 
     /// Waits until a datagram can be received.
     pub(super) async fn ready(&self) -> io::Result<()> {
-        tokio::select! {
-            ready = self.shared.readable() => ready,
-            Some(ready) = async { Some(self.private.as_ref()?.readable().await) } => ready,
-        }
+        self.socket.readable().await
     }
 
     /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
-    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, SocketAddrV4)>> {
-        let private = self.private.as_ref().map(|socket| (socket, None));
-        for (socket, relay) in [(&self.shared, self.relay.as_ref())].into_iter().chain(private) {
-            loop {
-                let received = match relay {
-                    Some(relay) => relay.try_receive(socket, buffer),
-                    None => socket.try_recv_from(buffer),
-                };
-                match received {
-                    Ok((bytes, SocketAddr::V4(from))) => {
-                        return Ok(Some(relay::unwrap(buffer.get_mut(..bytes).unwrap_or_default(), from)));
-                    }
-                    Ok((_, SocketAddr::V6(_))) => {}
-                    Err(err) if err.kind() == ErrorKind::WouldBlock => break,
-                    Err(err) if err.kind() == ErrorKind::Interrupted => {}
-                    Err(err) => return Err(err),
-                }
-            }
+    pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, Ipv4Addr)>> {
+        match self.socket.try_recv_from(buffer) {
+            Ok((bytes, SocketAddr::V4(from))) => Ok(Some((bytes, *from.ip()))),
+            Err(err) if !matches!(err.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Err(err),
+            _ => Ok(None),
         }
-        Ok(None)
     }
 
     /// Sends a datagram to a group, without waiting. Returns `false` if the kernel has no room at the moment.
     pub(super) fn send_to_group(&self, datagram: &[u8], to: SocketAddrV4) -> Result<bool, SocketError> {
-        match SockRef::from(&self.shared).send_to(datagram, &to.into()) {
+        // tokio cannot send until it has seen the socket ready.
+        match SockRef::from(&self.socket).send_to(datagram, &to.into()) {
             Ok(_) => Ok(true),
             Err(err) if err.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(source) => Err(error(format!("send to {to}"), source, send_help)),
         }
-    }
-
-    /// Sends a datagram to one machine, without waiting.
-    pub(super) fn send(
-        &mut self,
-        datagram: &[u8],
-        to: SocketAddrV4,
-        is_private: bool,
-    ) -> Result<(), SocketError> {
-        let socket = match &self.private {
-            Some(private) if is_private => private,
-            _ => &self.shared,
-        };
-        // tokio cannot send until it has seen the socket ready.
-        let sent = match SockRef::from(socket).send_to(datagram, &to.into()) {
-            Err(err) if err.kind() == ErrorKind::WouldBlock => {
-                self.spare.send(self.if_addr.into(), datagram, to.into())
-            }
-            sent => sent.map(drop),
-        };
-        sent.map_err(|source| error(format!("send to {to}"), source, send_help))
     }
 
     /// Returns the error for a socket that does not receive any more.
@@ -160,38 +95,20 @@ impl OpenSocket {
     }
 }
 
-/// Binds the shared port. Returns a relay if the socket takes the unicast of an earlier one.
-fn bind(socket: &Socket, address: SocketAddrV4, config: &Config) -> io::Result<Option<Relay>> {
-    let has_seeds = !config.unicast.is_empty();
-    // Gossip over loopback drops the datagrams of other machines, which may be for another daemon.
-    let may_relay =
-        (has_seeds || config.is_loopback_only()) && address.ip().is_unspecified() && platform::CAN_RELAY;
-    // Before the socket shares the port, it can bind only a free one.
-    let is_first = may_relay && has_seeds && socket.bind(&SockAddr::from(address)).is_ok();
-    platform::share_port(socket)?;
-    if is_first {
-        return Ok(None);
-    }
-    let relay = may_relay.then(|| Relay::try_new(socket, address.port(), has_seeds)).transpose()?;
-    socket.bind(&SockAddr::from(address))?;
-    Ok(relay)
-}
-
 fn join(socket: &Socket, config: &Config) -> Result<(), SocketError> {
     let interface = config.multicast_if.unwrap_or(Ipv4Addr::UNSPECIFIED);
-    let at = |action: fmt::Arguments<'_>| format!("{action} on {interface}");
-    let failed = |action: String| move |source| error(action, source, |_| OTHER_INTERFACE);
-    socket.set_multicast_loop_v4(true).map_err(failed(at(format_args!("return own multicast"))))?;
-    socket
-        .set_multicast_ttl_v4(u32::from(config.multicast_ttl))
-        .map_err(failed(at(format_args!("set multicast_ttl {}", config.multicast_ttl))))?;
-    platform::exclude_other_groups(socket).map_err(failed(at(format_args!("exclude other groups"))))?;
+    let failed = |source| error(format!("use multicast on {interface}"), source, |_| OTHER_INTERFACE);
+    socket.set_multicast_loop_v4(true).map_err(failed)?;
+    socket.set_multicast_ttl_v4(config.multicast_ttl.into()).map_err(failed)?;
+    platform::exclude_other_groups(socket).map_err(failed)?;
     if config.multicast_if.is_some() {
-        socket.set_multicast_if_v4(&interface).map_err(failed(at(format_args!("send multicast"))))?;
+        socket.set_multicast_if_v4(&interface).map_err(failed)?;
     }
-    config.multicast_addr.iter().try_for_each(|group| {
-        socket.join_multicast_v4(group, &interface).map_err(failed(at(format_args!("join {group}"))))
-    })
+    config
+        .multicast_addr
+        .iter()
+        .try_for_each(|group| socket.join_multicast_v4(group, &interface))
+        .map_err(failed)
 }
 
 fn error(action: impl Into<String>, source: io::Error, help: fn(ErrorKind) -> &'static str) -> SocketError {
@@ -246,28 +163,6 @@ mod tests {
             let (bytes, _) = open.try_receive(&mut buffer).unwrap().unwrap();
             assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), expected);
             assert_eq!(open.try_receive(&mut buffer).unwrap(), None);
-        }
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn with_seeds_each_socket_of_a_port_receives_each_datagram_once() {
-        let config = Config { unicast: vec!["127.0.0.1".parse().unwrap()], ..loopback() };
-        let sockets = [(); 3].map(|()| OpenSocket::try_new(&config).unwrap());
-        let sender = StdUdpSocket::bind("127.0.0.7:0").unwrap();
-        SockRef::from(&sender).set_multicast_if_v4(&Ipv4Addr::LOCALHOST).unwrap();
-        for (number, to) in (0..).zip([Ipv4Addr::LOCALHOST, config.multicast_addr[0], Ipv4Addr::LOCALHOST]) {
-            sender.send_to(&[number], (to, config.port.get())).unwrap();
-            for socket in sockets.iter().rev() {
-                let mut buffer = [0; BUFFER_BYTES];
-                let (bytes, from) = loop {
-                    socket.ready().await.unwrap();
-                    if let Some(received) = socket.try_receive(&mut buffer).unwrap() {
-                        break received;
-                    }
-                };
-                assert_eq!((&buffer[..bytes], from.into()), (&[number][..], sender.local_addr().unwrap()));
-            }
         }
     }
 

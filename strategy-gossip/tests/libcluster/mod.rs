@@ -20,7 +20,12 @@ fn key(secret: &str) -> LessSafeKey {
 #[expect(clippy::disallowed_methods, reason = "libcluster has its own clock")]
 pub(crate) fn authenticated_heartbeat(name: &str, secret: &str) -> Vec<u8> {
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
-    let mut content = [&u64::try_from(millis).unwrap().to_be_bytes(), name.as_bytes()].concat();
+    authenticated_heartbeat_at(name, secret, millis.try_into().unwrap())
+}
+
+/// Returns such a heartbeat with a timestamp, in milliseconds since 1970.
+pub(crate) fn authenticated_heartbeat_at(name: &str, secret: &str, millis: u64) -> Vec<u8> {
+    let mut content = [&millis.to_be_bytes(), name.as_bytes()].concat();
     let nonce = [7; 12];
     let unique = Nonce::assume_unique_for_key(nonce);
     key(secret).seal_in_place_append_tag(unique, Aad::from(HEADER), &mut content).unwrap();

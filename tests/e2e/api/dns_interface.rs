@@ -105,26 +105,29 @@ fn a_watcher_of_two_clusters_does_not_merge_them() {
         lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
         let start = |machine: usize, table: &str, seeds: &[usize]| {
             let topology = |seed: &usize| {
-                let config =
-                    format!("unicast = [\"{}\"], heartbeat_interval = \"100ms\"", lab.address(*seed));
+                let config = format!("unicast = [\"{}\"]", lab.address(*seed));
                 format!(
                     "[topologies.t{seed}]\nconnect = \"none\"\nstrategy = \"gossip\"\nconfig = {{ {config} }}\n"
                 )
             };
-            let config = format!("{table}\n{}", seeds.iter().map(topology).collect::<String>());
+            let topologies: String = seeds.iter().map(topology).collect();
+            let config = format!("{table}\nfailure_detector.secret = \"s\"\n{topologies}");
             let (plugins, starter) = (lab.plugins().to_owned(), lab.starter(machine));
             Host::start(Launch { config, plugins, starter, ..Launch::default() })
         };
         let member =
             |(machine, seed)| start(machine, &format!("node.name = \"{}\"", lab.node(machine)), &[seed]);
-        let [alone, first, _second] = [(2, 2), (3, 3), (4, 3)].map(member);
+        let [mut alone, first, _second] = [(2, 2), (3, 3), (4, 3)].map(member);
         let watcher = start(1, "", &[2, 3]);
         watcher.wait_up(&lab.nodes(2..=4));
         assert!(watcher.log().contains("have the same port and secret"), "{}", watcher.log());
-        let before = alone.counter("t2", "datagrams_accepted");
-        alone.wait_for("further heartbeats", || {
-            (alone.counter("t2", "datagrams_accepted") > before + 60).then_some(())
-        });
+
+        // A seed that has lost its state takes the members that others offer, so this is when they could merge.
+        alone.terminate();
+        watcher.wait_up(&lab.nodes(3..=4));
+        alone.restart();
+        watcher.wait_up(&lab.nodes(2..=4));
+        alone.wait_health("t2", "running", &[]);
         assert_eq!((alone.view().members.len(), first.view().members.len()), (1, 2));
     });
 }
@@ -151,7 +154,7 @@ fn a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
         let wait = |expected: &str| {
             watcher.wait_for(expected, || (lab.within(1, || ask(8600, "web")) == expected).then_some(()));
         };
-        watcher.wait_health("web", "degraded", &["no node has answered yet"]);
+        watcher.wait_health("web", "degraded", &["no seed answers"]);
         assert_eq!(lab.within(1, || ask(8600, "web")), "ServFail");
 
         let [seed, second] = [2, 3].map(member);

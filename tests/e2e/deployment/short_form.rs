@@ -59,7 +59,13 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
         (changed(SECRET, "$SECRET"), 1, "{ env = "),
         (changed(SECRET, "$(cat secret)"), 1, "{ env = "),
         (changed(SECRET, "{{ secret }}"), 1, "{ env = "),
-        (changed("secret = ", "# "), 0, "cluster-host keygen"),
+        (changed("secret = ", "# ").replace("config = ", "# "), 0, "cluster-host keygen"),
+        (changed("secret = ", "# "), 1, "seeds need the failure detector"),
+        (
+            changed("unicast = [", "unicast = [\"10.0.0.9:45892\", "),
+            1,
+            "is not the address of a failure detector",
+        ),
         (changed(SECRET, "/etc/passwd"), 1, "{ file = "),
         (changed(SECRET, "a long random string"), 1, "cluster-host keygen"),
         (changed(SECRET, "x"), 0, "fewer than 16 bytes"),
@@ -207,15 +213,13 @@ fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
         let start = |machine, seeds: &str| {
             lab.start(
                 machine,
-                &format!("multicast_if = '127.0.0.1'\nunicast = [{seeds}]"),
+                &format!("multicast_if = '127.0.0.1'\nunicast = [{seeds}]\n[failure_detector]\nsecret = 's'"),
                 "connect = 'none'",
             )
         };
-        let hosts = [start(1, ""), start(2, "'10.77.0.1', '10.77.0.3'"), start(3, "'10.77.0.1'")];
+        let hosts = [start(1, ""), start(2, "'10.77.0.1'"), start(3, "'10.77.0.1', '10.77.0.2'")];
         hosts[2].wait_up(&lab.nodes([2, 3]));
-        hosts[0].wait_for("a dropped datagram", || {
-            (hosts[0].counter("lan", "datagrams_not_allowed") > 0).then_some(())
-        });
+        hosts[1].wait_health("lan", "degraded", &["has no topology named lan"]);
         assert_eq!(hosts[0].topology("lan")["members"], 0);
     });
 }

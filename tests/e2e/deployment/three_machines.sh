@@ -73,7 +73,7 @@ sed 's/lan/api/; s/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
 prints 'is the same node as in cluster.toml' on 1 cluster-host check --config /etc/cluster-host/copy.toml
 prints 'would replace the node' on 1 timeout 60 $run --config /etc/cluster-host/copy.toml --instance copy
 
-# A daemon with gossip over loopback takes the port on the seed, and a machine returns with a new address.
+# A daemon with gossip over loopback starts on the seed, and a machine returns with a new address.
 sed 's/"web"/"local"/; s/unicast.*]/multicast_if = "127.0.0.1"/' <<<"$file" >/mnt/local.toml
 on 2 $run --config /mnt/local.toml --listen unix:/run/state/local.sock &>/mnt/local.log &
 await 'topology healthy' cat /mnt/local.log

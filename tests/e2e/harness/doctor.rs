@@ -115,7 +115,8 @@ impl Report {
         assert!(self.code == Some(0) && summary.starts_with("no check failed: "), "{:#}", self.json);
     }
 
-    fn text(&self) -> String {
+    /// Returns the failed checks and the warnings with their fixes, and the summary.
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         for check in self.json["checks"].as_array().unwrap() {
             let field = |key: &str| check[key].as_str().unwrap_or_default();

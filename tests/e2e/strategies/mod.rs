@@ -8,3 +8,4 @@ pub(crate) mod kubernetes;
 mod postgres;
 mod redis;
 mod registry;
+mod seeds;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+    net::{IpAddr, Ipv4Addr},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
@@ -13,7 +13,6 @@ use cluster_core::{
 use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::Message;
 use cluster_sdk::LocalNode;
-use strategy_gossip::protocol::{Recipients, Transmit};
 
 use crate::{
     clock::Clock,
@@ -53,8 +52,8 @@ pub struct Cluster {
     pub losses: Vec<Loss>,
     /// Datagrams of gossip with their senders, while a test records them.
     pub recorded: Option<Vec<(Ipv4Addr, Vec<u8>)>>,
-    /// Number of datagrams of gossip to addresses that are not configured.
-    pub unicasts: usize,
+    /// Number of packets that the failure detectors have sent.
+    pub probes: usize,
     /// Options of the daemons that start from now on.
     pub options: Options,
     origin: Instant,
@@ -95,7 +94,7 @@ impl Cluster {
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
             recorded: None,
-            unicasts: 0,
+            probes: 0,
             options,
             origin: Instant::now(),
             now: Duration::ZERO,
@@ -128,6 +127,7 @@ impl Cluster {
     /// Starts a node, and its daemon without saved state.
     pub fn start(&mut self, host: usize) {
         self.hosts[host].saved = Snapshot::default();
+        self.hosts[host].saved_peers.clear();
         self.boot(host);
     }
 
@@ -193,7 +193,9 @@ impl Cluster {
         let machine = &mut self.hosts[host];
         (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
         let now = machine.clock.at(self.now);
-        machine.daemon = Some(Daemon::new(&self.options, local, machine.saved.clone(), seed, now));
+        let mut daemon = Daemon::new(&self.options, local, machine.saved.clone(), seed, now);
+        daemon.restore_peers(machine.saved_peers.clone(), now);
+        machine.daemon = Some(daemon);
         if self.options.polls {
             self.plan(Duration::ZERO, host, Input::Poll);
         }
@@ -212,7 +214,8 @@ impl Cluster {
     /// Ends a daemon without a leave message.
     pub fn crash(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        if let Some(daemon) = machine.daemon.take() {
+        if let Some(mut daemon) = machine.daemon.take() {
+            machine.saved_peers = daemon.saved_peers(machine.clock.at(self.now).instant);
             machine.saved = daemon.membership.snapshot();
         }
         for other in 0..self.hosts.len() {
@@ -346,6 +349,7 @@ impl Cluster {
 
     /// Sends a packet of the failure detector. A machine with power answers even if its daemon has ended.
     fn send_probe(&mut self, host: usize, probe: Probe) {
+        self.probes += 1;
         let (Probe::Datagram(Endpoint { address: to, .. }, _) | Probe::Connect(to, _)) = probe;
         let other = self.hosts.iter().position(|machine| IpAddr::V4(machine.address) == to.ip());
         let Some(other) = other.filter(|other| !self.blocked.contains(&(host, *other))) else { return };
@@ -370,29 +374,17 @@ impl Cluster {
         }
     }
 
-    /// Sends a datagram of gossip. Multicast returns to the sender too. If there are seeds, the network has no
-    /// multicast, and the first host is the seed.
-    fn transmit(&mut self, host: usize, transmit: Transmit) {
-        let datagram = Datagram { from: self.hosts[host].address, content: transmit.datagram.into() };
+    /// Sends a datagram of gossip. Multicast returns to the sender too.
+    fn transmit(&mut self, host: usize, content: Vec<u8>) {
+        let datagram = Datagram { from: self.hosts[host].address, content: content.into() };
         if let Some(recorded) = &mut self.recorded {
             recorded.push((datagram.from, datagram.content.to_vec()));
         }
-        let has_multicast = self.options.config.unicast.is_empty();
-        let (is_configured, addresses) = match transmit.to {
-            Recipients::Configured(learned) => (true, learned),
-            Recipients::Groups(addresses) => (has_multicast, addresses),
-            Recipients::Addresses(addresses) => (false, addresses),
-            Recipients::Daemon(to) => (false, vec![to.source; 1 + usize::from(to.private_port.is_some())]),
-        };
-        self.hosts[host].sent += u64::from(is_configured);
-        self.unicasts += addresses.len();
+        self.hosts[host].sent += 1;
         for other in 0..self.hosts.len() {
-            let is_destination = (is_configured && (has_multicast || other == 0))
-                || addresses.iter().any(|to| *to.ip() == self.hosts[other].address);
-            if is_destination && !self.drops_gossip && !self.blocked.contains(&(host, other)) {
+            if !self.drops_gossip && !self.blocked.contains(&(host, other)) {
                 self.deliver(other, &datagram);
-                if matches!(addresses[..], [one, copy] if one == copy) || self.random.f64() < self.duplication
-                {
+                if self.random.f64() < self.duplication {
                     self.deliver(other, &datagram);
                 }
             }
@@ -410,7 +402,7 @@ impl Cluster {
         self.delay_max.mul_f64(self.random.f64())
     }
 
-    /// Returns how many datagrams all hosts have sent to the configured addresses.
+    /// Returns how many datagrams of gossip all hosts have sent.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.hosts.iter().map(|host| host.sent).sum()
@@ -484,8 +476,7 @@ impl Cluster {
             Input::Datagram(datagram) => {
                 machine.received += 1;
                 if let Some(gossip) = &mut daemon.gossip {
-                    let from = SocketAddrV4::new(datagram.from, self.options.config.port.get());
-                    gossip.handle_datagram(now, from, &datagram.content);
+                    gossip.handle_datagram(now, datagram.from, &datagram.content);
                 }
             }
             Input::Probe(transport, Datagram { from, content }) => {
@@ -498,6 +489,7 @@ impl Cluster {
                     )
                     && let Some(message) = Message::decode(&message)
                 {
+                    daemon.discovery.handle_message(detector, from, &message, now.instant);
                     detector.handle_message(from, message, now.instant);
                 }
             }

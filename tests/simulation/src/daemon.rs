@@ -1,7 +1,7 @@
 //! A running daemon: its strategies and its failure detector report to the membership.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     iter,
     net::SocketAddr,
     time::{Duration, Instant},
@@ -11,13 +11,16 @@ use cluster_core::{
     Backoff, Event, EventKind, Health, Member, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
     TopologyName, View,
     membership::{
-        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, TopologySpec,
+        ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, SeedEvent,
+        TopologySpec,
     },
 };
 use cluster_datagram::{Endpoint, Sessions};
-use cluster_detector::{Description, Detector, Location, NodeId, Output};
+use cluster_detector::{
+    Description, Detector, Discovery, DiscoveryOptions, Location, NodeId, Output, SavedPeers, Seed,
+};
 use cluster_sdk::{LocalNode, RegistryProtocol};
-use strategy_gossip::protocol::{Protocol, Transmit};
+use strategy_gossip::protocol::Protocol;
 
 use crate::{
     options::Options,
@@ -36,7 +39,7 @@ pub(crate) struct Daemon {
     pub(crate) registry: Option<RegistryProtocol>,
     pub(crate) membership: Membership,
     pub(crate) detector: Option<(Detector, Sessions)>,
-    only_answers: bool,
+    pub(crate) discovery: Discovery,
     /// Next time at which idle sessions are dropped.
     retain_at: Instant,
     local: LocalNode,
@@ -84,7 +87,8 @@ impl Daemon {
             is_isolated: saved.is_isolated,
         };
         let mut daemon = Self {
-            gossip: (!options.omits_gossip).then(|| Protocol::new(&options.config, seed, now)),
+            gossip: (!options.omits_gossip && !options.has_seeds())
+                .then(|| Protocol::new(GOSSIP, &options.config, seed, now)),
             registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
             detector: if options.detects {
@@ -92,7 +96,7 @@ impl Daemon {
             } else {
                 None
             },
-            only_answers: options.only_answers,
+            discovery: Discovery::default(),
             retain_at: now.instant,
             local,
             rules: Rules::new(saved, now.instant),
@@ -100,6 +104,7 @@ impl Daemon {
             cancelled: BTreeSet::new(),
             due: None,
         };
+        daemon.configure_discovery(options, now.instant);
         if options.connects {
             daemon.membership.add_connector(ConnectorSpec {
                 id: TCP,
@@ -119,12 +124,16 @@ impl Daemon {
             let spec = TopologySpec {
                 connector,
                 has_heartbeats: name != LIST,
+                has_seeds: name == GOSSIP && options.has_seeds(),
                 uses_failure_detector: !options.only_answers && options.detects,
                 ..TopologySpec::new(topology(name))
             };
             daemon.membership.add_topology(spec, now);
         }
         daemon.membership.restore([], false, now);
+        for (name, member) in &daemon.membership.snapshot().members {
+            daemon.discovery.set_member(name, Some(member));
+        }
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
         for name in [LIST, REGISTRY] {
             daemon.membership.strategy_started(&topology(name), now);
@@ -140,16 +149,61 @@ impl Daemon {
             self.membership.replace_source(&name, now);
             self.membership.strategy_stopped(&name, now);
         }
-        self.gossip = self.gossip.take().map(|_| Protocol::new(&options.config, seed, now));
+        self.gossip = self.gossip.take().map(|_| Protocol::new(GOSSIP, &options.config, seed, now));
         self.registry = self.registry.take().map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant));
         self.membership.strategy_started(&topology(REGISTRY), now);
+        self.configure_discovery(options, now.instant);
         self.start_gossip(options, now);
         self.publish_local(now);
+
+        // A new strategy never reports the members that were learned from seeds, so their next answers have to.
+        if let (Some((detector, _)), true) = (&mut self.detector, options.has_seeds()) {
+            for name in self.membership.snapshot().members.keys() {
+                detector.confirm_member(name, now.instant);
+            }
+        }
+    }
+
+    fn configure_discovery(&mut self, options: &Options, now: Instant) {
+        if options.omits_gossip {
+            return;
+        }
+
+        let unicast = &options.config.unicast;
+        let gossip = DiscoveryOptions {
+            seeds_id: options.has_seeds().then(|| unicast.join(" ")),
+            learns: !options.only_answers,
+            allow: cluster_core::Allow::try_new(options.config.allow.as_deref()).unwrap_or_default(),
+            ..DiscoveryOptions::default()
+        };
+        self.discovery.configure([(topology(GOSSIP), gossip)].into(), now);
+        let seeds = unicast.iter().flat_map(|seed| seed.parse()).map(|ip| Seed { ip, port: None });
+        self.discovery.set_seeds(&topology(GOSSIP), seeds.collect(), now);
+    }
+
+    /// Returns the recent peers, as the state directory would hold them.
+    pub(crate) fn saved_peers(&mut self, now: Instant) -> BTreeMap<TopologyName, SavedPeers> {
+        let Some((detector, _)) = &self.detector else { return BTreeMap::new() };
+        self.discovery.saved_peers(detector, now)
+    }
+
+    /// Restores the recent peers. If the seeds have changed, it discards the saved members too.
+    pub(crate) fn restore_peers(&mut self, saved: BTreeMap<TopologyName, SavedPeers>, now: Now) {
+        for (name, peers) in saved {
+            if !self.discovery.restore(&name, peers, now.instant) {
+                self.rules.handle_other_seeds();
+                self.membership.clear_topology(&name, now);
+            }
+        }
     }
 
     fn start_gossip(&mut self, options: &Options, now: Now) {
-        let Some(gossip) = &mut self.gossip else { return };
-        gossip.set_protection(options.protection(), now.instant);
+        if options.omits_gossip {
+            return;
+        }
+        if let Some(gossip) = &mut self.gossip {
+            gossip.set_protection(options.protection(), now.instant);
+        }
         self.membership.strategy_started(&topology(GOSSIP), now);
         let first = View::partial([]).with_ttl(options.config.heartbeat_timeout.get());
         self.report(GOSSIP, Report::Reset(first), now);
@@ -177,7 +231,12 @@ impl Daemon {
     fn publish_local(&mut self, now: Now) {
         let Some(node) = node(&self.local) else { return };
         if let Some(gossip) = &mut self.gossip {
-            gossip.set_local(self.local.clone(), now.instant);
+            let mut local = self.local.clone();
+            local.detector_port = self.detector.is_some().then_some(DETECTOR_PORT);
+            if is_watcher(&node) {
+                local.name = None;
+            }
+            gossip.set_local(local, now.instant);
         }
         if let Some(registry) = &mut self.registry {
             registry.handle_local(Some(node.clone()), now.instant);
@@ -202,6 +261,11 @@ impl Daemon {
     fn report(&mut self, name: &'static str, report: Report, now: Now) {
         if let Report::Apply(changes) = &report {
             self.rules.handle_heartbeats(name, changes, now.instant);
+            if let Some((detector, _)) = &mut self.detector {
+                for node in changes.upserts.iter().flat_map(|record| record.to_node()) {
+                    self.discovery.handle_heartbeat(detector, &topology(name), &node, now.instant);
+                }
+            }
         }
         let refused = self.membership.handle_report(&topology(name), report, now);
         assert_eq!(refused, Ok(0), "the membership accepts every report");
@@ -217,7 +281,7 @@ impl Daemon {
     }
 
     /// Does what is due. Returns the datagrams to send, the work for the connector, and the events.
-    pub(crate) fn follow(&mut self, now: Now) -> (Vec<Transmit>, Vec<Effect>, Vec<Event>) {
+    pub(crate) fn follow(&mut self, now: Now) -> (Vec<Vec<u8>>, Vec<Effect>, Vec<Event>) {
         if let Some(changes) = self.gossip.as_mut().and_then(|gossip| gossip.poll_changes(now.instant)) {
             self.report(GOSSIP, Report::Apply(changes), now);
         }
@@ -228,16 +292,17 @@ impl Daemon {
         let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
-        if let Some((detector, _)) = &mut self.detector
-            && !self.only_answers
-        {
+        if let Some((detector, _)) = &mut self.detector {
             for name in self.membership.take_confirmations() {
                 detector.confirm_member(&name, now.instant);
             }
             for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
+                self.discovery.set_member(name, event.member.as_deref());
                 match &event.member {
-                    Some(member) => detector.set_member(name, location(member), member.is_up(), now.instant),
-                    None => detector.remove_member(name, now.instant),
+                    Some(member) if self.membership.is_watched(member) => {
+                        detector.set_member(name, location(member), member.is_up(), now.instant);
+                    }
+                    _ => detector.remove_member(name, now.instant),
                 }
             }
         }
@@ -246,6 +311,20 @@ impl Daemon {
 
     /// Passes the results of the failure detector to the membership. Returns its packets.
     pub(crate) fn follow_detector(&mut self, now: Now) -> Vec<Probe> {
+        let mut probes = self.take_outputs(now);
+        if let Some((detector, _)) = &mut self.detector {
+            for (name, event) in self.discovery.advance(detector, now.instant) {
+                if matches!(event, SeedEvent::Moved(..)) {
+                    self.rules.handle_other_seeds();
+                }
+                self.membership.handle_seed_event(&name, event, now);
+            }
+        }
+        probes.extend(self.take_outputs(now));
+        probes
+    }
+
+    fn take_outputs(&mut self, now: Now) -> Vec<Probe> {
         let mut probes = Vec::new();
         while let Some((detector, sessions)) = &mut self.detector
             && let Some(output) = detector.poll_output()
@@ -261,7 +340,9 @@ impl Daemon {
                 Output::Suspicion(..) => {}
                 Output::Observed(name, observation) => {
                     self.rules.handle_observation(&name, &observation);
-                    self.membership.handle_observation(&name, observation, now);
+                    let topologies =
+                        self.discovery.handle_observation(detector, &name, &observation, now.instant);
+                    self.membership.handle_candidate(&name, observation, &topologies, now);
                 }
             }
         }
@@ -277,9 +358,10 @@ impl Daemon {
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let detector = self.detector.as_ref().map(|(detector, _)| detector.poll_timeout());
-        let gossip = self.gossip.as_ref().and_then(Protocol::poll_timeout);
+        let discovery = self.detector.as_ref().and_then(|_| self.discovery.poll_timeout());
+        let gossip = self.gossip.as_ref().map(Protocol::poll_timeout);
         let registry = self.registry.as_ref().map(RegistryProtocol::poll_timeout);
-        [gossip, registry, self.membership.poll_timeout(), detector].into_iter().flatten().min()
+        [gossip, registry, self.membership.poll_timeout(), detector, discovery].into_iter().flatten().min()
     }
 
     /// Checks that the events lead to the members.
@@ -307,7 +389,7 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Ses
     (detector, sessions)
 }
 
-/// Whether a host stands for a daemon without a node. It has the name that gossip would choose.
+/// Whether a host stands for a daemon without a node. Only the simulation knows its name.
 fn is_watcher(node: &Node) -> bool {
     node.name().host() == "nohost"
 }

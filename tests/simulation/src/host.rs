@@ -1,10 +1,10 @@
 //! A machine with its application, and the daemon next to it. This is the truth of the simulation.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
-use cluster_core::{Node, NodeName, PortState, Snapshot, membership::OperationId};
+use cluster_core::{Node, NodeName, PortState, Snapshot, TopologyName, membership::OperationId};
 use cluster_datagram::Transport;
-use cluster_detector::NodeId;
+use cluster_detector::{NodeId, SavedPeers};
 
 use crate::{clock::Clock, daemon::Daemon};
 
@@ -17,6 +17,8 @@ pub(crate) struct Host {
     pub(crate) daemon: Option<Daemon>,
     /// Members in the state directory when the last daemon ended.
     pub(crate) saved: Snapshot,
+    /// Recent peers in the state directory.
+    pub(crate) saved_peers: BTreeMap<TopologyName, SavedPeers>,
     /// Whether another start has taken over the name. Sources then do not list this machine.
     pub(crate) is_replaced: bool,
     pub(crate) application: Application,
@@ -70,6 +72,7 @@ impl Host {
             has_power: true,
             daemon: None,
             saved: Snapshot::default(),
+            saved_peers: BTreeMap::new(),
             is_replaced: false,
             application: Application::default(),
             start: 0,

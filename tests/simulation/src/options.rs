@@ -6,7 +6,7 @@ use strategy_gossip::{Config, protocol::Protection};
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "tests use all combinations")]
 pub struct Options {
-    /// Options of the strategy.
+    /// Options of the strategy. With seeds in `unicast`, there are no heartbeats.
     pub config: Config,
     /// Secrets. `gossip` can do without.
     pub secrets: Vec<String>,
@@ -29,6 +29,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub(crate) fn has_seeds(&self) -> bool {
+        !self.config.unicast.is_empty()
+    }
+
     /// Returns the protection of the datagrams.
     pub(crate) fn protection(&self) -> Protection {
         if self.is_authenticated {

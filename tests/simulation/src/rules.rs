@@ -41,6 +41,7 @@ struct Step {
     left: Vec<(&'static str, Node)>,
     answered: Vec<NodeName>,
     has_connector_input: bool,
+    has_other_seeds: bool,
 }
 
 /// A member that the answers of the source do not contain.
@@ -65,7 +66,7 @@ impl Rules {
     }
 
     pub(crate) fn handle_heartbeats(&mut self, topology: &'static str, changes: &Changes, now: Instant) {
-        for node in nodes(&changes.upserts) {
+        for node in nodes(&changes.upserts).filter(|node| !node.is_candidate()) {
             self.step.reported.push((topology, node.name().clone()));
             self.heartbeats.insert((topology, node.name().clone()), now);
         }
@@ -98,6 +99,10 @@ impl Rules {
 
     pub(crate) fn handle_connector(&mut self) {
         self.step.has_connector_input = true;
+    }
+
+    pub(crate) fn handle_other_seeds(&mut self) {
+        self.step.has_other_seeds = true;
     }
 
     pub(crate) fn handle_resume(&mut self, now: Instant) {
@@ -178,7 +183,7 @@ impl Rules {
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
             assert!(
-                has_left || (is_dead && silence >= Duration::from_hours(1)),
+                has_left || self.step.has_other_seeds || (is_dead && silence >= Duration::from_hours(1)),
                 "rule 5: {name} was removed from {topology} after {silence:?}"
             );
         }

@@ -179,7 +179,7 @@ fn listed() -> Options {
 }
 
 fn seeded() -> Options {
-    let config = Config { unicast: vec!["10.0.0.1".parse().unwrap()], ..Config::default() };
+    let config = Config { unicast: vec!["10.0.0.1".to_owned()], ..Config::default() };
     Options {
         config,
         detects: true,
@@ -262,7 +262,8 @@ fn plain_gossip_neither_replaces_nor_removes_a_member_that_answers() {
     // A rollback to a daemon without the failure detector.
     cluster.crash(1);
     cluster.start(1);
-    cluster.run_for(ms(7_000));
+    // That takes the grace period of the old daemon, and one heartbeat interval.
+    cluster.run_for(ms(11_000));
     assert_eq!(cluster.state(0, 1), Some(MemberState::Up));
 }
 

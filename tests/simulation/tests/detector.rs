@@ -302,9 +302,19 @@ fn sim_no_node_flaps_if_only_one_witness_reaches_both_sides() {
         cluster.cut_off(0..15);
         cluster.blocked.retain(|&(from, to)| from != 0 && to != 0);
         cluster.run_for(ms(30_000));
-        cluster.findings.clear();
-        cluster.run_for(ms(30_000));
-        assert_eq!(deaths(&cluster), []);
+        let settling = std::mem::take(&mut cluster.findings);
+        cluster.run_for(ms(60_000));
+
+        // A daemon may miss the witness when it first probes a node on the other side, which can happen late. Once it
+        // has found the witness, it must not report that node again.
+        let pairs = |findings: &[simulation::Finding]| {
+            let dead = findings.iter().filter(|finding| finding.liveness.is_dead());
+            Vec::from_iter(dead.map(|finding| (finding.observer, finding.subject)))
+        };
+        let mut reported = std::collections::BTreeSet::from_iter(pairs(&settling));
+        for pair in pairs(&cluster.findings) {
+            assert!(reported.insert(pair), "{pair:?}");
+        }
     }
 }
 

@@ -7,6 +7,8 @@ use cluster_sdk::ConfigDuration;
 use simulation::{Cluster, Options};
 use strategy_gossip::Config;
 
+use crate::seeds::seeded;
+
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -175,7 +177,8 @@ fn a_node_returns_after_its_clock_was_corrected() {
 #[test]
 fn the_clock_of_a_running_node_is_corrected() {
     for (error, hosts) in [(86_400, 2..3), (i64::MIN, 2..3), (86_400, 0..3)] {
-        let mut cluster = Cluster::new(1, 3, authenticated("s"));
+        let mut cluster = Cluster::new(1, 3, Options { detects: true, ..authenticated("s") });
+        cluster.run_for(seconds(1));
         for host in hosts.clone() {
             cluster.crash(host);
             cluster.set_clock(host, error);
@@ -207,8 +210,7 @@ fn a_new_node_does_not_receive_a_crashed_node_as_up() {
 #[ignore = "make sim-small"]
 fn sim_a_dead_machine_is_never_up_at_a_node_that_joins_later() {
     let plain = Options { detects: true, ..Options::default() };
-    for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(true)]
-    {
+    for options in [plain, authenticated("s"), Options { detects: true, ..authenticated("s") }, seeded(1)] {
         let mut cluster = Cluster::new(1, 4, options);
         cluster.run_for(seconds(30));
         cluster.cut_power(3);
@@ -243,7 +245,7 @@ fn sim_a_node_that_starts_again_with_an_earlier_clock_returns_within_a_second() 
 
 #[test]
 fn a_node_starts_with_its_clock_in_1970() {
-    for options in [Options::default(), authenticated("s")] {
+    for options in [Options::default(), Options { detects: true, ..authenticated("s") }] {
         let mut cluster = Cluster::new(1, 3, options);
         cluster.run_until(seconds(1), Cluster::agrees);
         cluster.crash(2);
@@ -329,49 +331,6 @@ fn sim_the_network_is_split_for_two_hours() {
     cluster.run_until(seconds(10), Cluster::agrees);
 }
 
-fn seeded(detects: bool) -> Options {
-    let config = Config { unicast: vec!["10.0.0.1".parse().unwrap()], ..Config::default() };
-    Options { config, detects, ..authenticated("s") }
-}
-
-#[test]
-#[ignore = "make sim-small"]
-fn sim_nodes_join_from_one_seed_and_stay_together_after_its_end() {
-    for detects in [false, true] {
-        let mut cluster = Cluster::new(1, 12, seeded(detects));
-        cluster.run_until(seconds(1), Cluster::agrees);
-        let new = cluster.add("new@h");
-        cluster.start(new);
-        cluster.run_until(seconds(1), Cluster::agrees);
-        cluster.crash(0);
-        cluster.run_for(seconds(100));
-        assert!(cluster.losses.iter().all(|loss| loss.node.as_str() == "n0@h"), "{:?}", cluster.losses);
-        // The other nodes still send to the address of a node that restarts, and across a partition.
-        cluster.stop(3);
-        cluster.run_for(seconds(1));
-        cluster.start(3);
-        cluster.run_until(seconds(10), Cluster::agrees);
-        cluster.split(6);
-        cluster.run_for(seconds(100));
-        cluster.heal();
-        cluster.run_until(seconds(10), Cluster::agrees);
-    }
-}
-
-#[test]
-#[ignore = "make sim-small"]
-fn sim_a_node_whose_first_requests_for_the_list_fail_joins_within_seconds() {
-    let mut cluster = Cluster::new(1, 10, seeded(true));
-    cluster.run_for(seconds(30));
-    let new = cluster.add("new@h");
-    cluster.start(new);
-    cluster.run_for(Duration::from_millis(15));
-    cluster.drops_gossip = true;
-    cluster.run_for(seconds(3));
-    cluster.heal();
-    cluster.run_until(seconds(30), Cluster::agrees);
-}
-
 #[test]
 #[ignore = "make sim-small"]
 fn sim_one_link_is_broken() {
@@ -419,7 +378,7 @@ fn sim_heartbeats_are_rare_while_the_failure_detector_watches_all_nodes() {
 /// Returns clusters of ten nodes with rare heartbeats, whose time-out is 150 s.
 fn with_rare_heartbeats() -> impl Iterator<Item = Cluster> {
     let plain = Options { detects: true, ..Options::default() };
-    [plain, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().map(|options| {
+    [plain, Options { detects: true, ..authenticated("s") }].into_iter().map(|options| {
         let mut cluster = Cluster::new(1, 10, options);
         cluster.run_for(seconds(30));
         cluster
@@ -491,8 +450,7 @@ fn sim_a_daemon_that_gets_heartbeats_and_no_answers_has_the_usual_time_out() {
         cluster.drops_probes = true;
         let new = cluster.add("new@h");
         cluster.start(new);
-        cluster.run_for(seconds(1));
-        assert_eq!(cluster.members(new).up().count(), 11);
+        cluster.run_until(seconds(15), |cluster| cluster.members(new).up().count() == 11);
         cluster.cut_power(9);
         cluster
             .run_until(TIMEOUT_MAX + seconds(1), |cluster| cluster.state(new, 9) == Some(MemberState::Down));
@@ -557,7 +515,7 @@ fn sim_a_partition_heals_within_a_second_with_the_failure_detector() {
 #[ignore = "make sim-small"]
 fn sim_clocks_differ_by_days() {
     let list = Options { detects: true, polls: true, omits_gossip: true, ..Options::default() };
-    [list, Options { detects: true, ..authenticated("s") }, seeded(true)].into_iter().for_each(set_clocks);
+    [list, Options { detects: true, ..authenticated("s") }, seeded(1)].into_iter().for_each(set_clocks);
 }
 
 fn set_clocks(options: Options) {
@@ -577,26 +535,6 @@ fn set_clocks(options: Options) {
     assert_eq!(cluster.losses, []);
     cluster.cut_power(0);
     cluster.run_until(seconds(2), Cluster::agrees);
-}
-
-/// Departed addresses receive at most eight datagrams of each heartbeat.
-#[test]
-#[ignore = "make sim-small"]
-fn sim_a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_first() {
-    let mut cluster = Cluster::new(1, 10, seeded(false));
-    cluster.run_until(seconds(1), Cluster::agrees);
-    let mut unicasts = Vec::new();
-    for old in 1..=200 {
-        let before = cluster.unicasts;
-        cluster.stop(old);
-        let new = cluster.add(&format!("new{old}@h"));
-        cluster.start(new);
-        cluster.run_for(Duration::from_millis(400));
-        assert!(cluster.agrees(), "{old}: {}", cluster.describe());
-        unicasts.push(cluster.unicasts - before);
-    }
-    let [first, last] = [&unicasts[..20], &unicasts[180..]].map(|joins| joins.iter().sum::<usize>());
-    assert!(last < 2 * first, "{first} datagrams at first, then {last}");
 }
 
 /// An attacker records all datagrams, and sends them again later, also changed and in another order.

@@ -7,4 +7,5 @@ mod gossip;
 mod guard;
 mod overload;
 mod random;
+mod seeds;
 mod watcher;

@@ -14,6 +14,7 @@ use cluster_core::NodeName;
 use cluster_sdk::serde_json::json;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
 use simulation::{Cluster, Options, Source};
+use strategy_gossip::Config;
 
 /// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out,
 /// and the damping after a flap.
@@ -39,6 +40,8 @@ struct Setup {
     is_authenticated: bool,
     connects: bool,
     gossips: bool,
+    /// Whether gossip's topology has seeds instead of multicast.
+    has_seeds: bool,
     polls: bool,
     registers: bool,
     detects: bool,
@@ -155,14 +158,15 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
 }
 
 fn setups() -> impl Strategy<Value = Setup> {
-    (any::<[bool; 6]>(), proptest::bool::weighted(0.7)).prop_map(
-        |([is_authenticated, connects, gossips, polls, registers, needs_peers], detects)| {
+    (any::<[bool; 7]>(), proptest::bool::weighted(0.7)).prop_map(
+        |([is_authenticated, connects, gossips, has_seeds, polls, registers, needs_peers], detects)| {
             // Something has to report the nodes, and to carry their checks.
             let gossips = gossips || !(registers || (polls && detects));
             Setup {
                 is_authenticated,
                 connects,
                 gossips,
+                has_seeds: has_seeds && gossips && detects,
                 polls,
                 registers,
                 detects,
@@ -199,9 +203,14 @@ fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
 
 fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let Script { seed, setup, faults, harmless, last_phase } = script;
-    let Setup { is_authenticated, connects, gossips, polls, registers, detects, needs_peers } = setup;
+    let Setup { is_authenticated, connects, gossips, has_seeds, polls, registers, detects, needs_peers } =
+        setup;
     let secrets = if is_authenticated { vec!["secret".to_owned()] } else { Vec::new() };
+    // The first node is the seed. The list has all addresses to which it may move.
+    let moves = if has_seeds { 0..20 } else { 0..0 };
+    let unicast = moves.map(|count| format!("10.{count}.0.1")).collect();
     let options = Options {
+        config: Config { unicast, ..Config::default() },
         secrets,
         is_authenticated,
         connects,

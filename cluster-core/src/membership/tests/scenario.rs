@@ -15,6 +15,7 @@ use super::{
     script::{name, node, nodes, short},
 };
 use crate::{
+    allow::Allow,
     backoff::Backoff,
     event::{Event, EventKind},
     health::Health,
@@ -50,6 +51,8 @@ pub(super) struct Scenario {
     connect: Connect,
     has_heartbeats: bool,
     has_detector: bool,
+    /// Networks of the learned members, if the topology has seeds.
+    seeds: Option<Allow>,
     is_missing_leaving: bool,
     /// Nodes that send a heartbeat each second.
     heartbeats: String,
@@ -82,6 +85,7 @@ impl Scenario {
             connect,
             has_heartbeats: false,
             has_detector: false,
+            seeds: None,
             is_missing_leaving: false,
             heartbeats: String::new(),
             begin,
@@ -156,6 +160,42 @@ impl Scenario {
         scenario
     }
 
+    /// Creates a scenario whose topology has seeds, and has learned nothing yet.
+    pub(super) fn with_seeds(allow: Allow) -> Self {
+        let mut scenario = Self::new(Connect::None);
+        (scenario.seeds, scenario.has_detector) = (Some(allow), true);
+        scenario.run();
+        scenario.listen();
+        scenario.listened();
+        scenario
+    }
+
+    /// The failure detector has a result about a node that another daemon has named.
+    pub(super) fn observe_candidate(&mut self, name: &NodeName, observation: Observation) {
+        self.membership.handle_candidate(name, observation, &[topology()], self.now());
+        self.follow();
+    }
+
+    /// These nodes were named by another daemon, and answer the failure detector.
+    pub(super) fn learn(&mut self, described: &str) {
+        for node in described.split_whitespace().map(node) {
+            self.observe_candidate(&node.name().clone(), Observation::Alive(node));
+        }
+    }
+
+    /// A seed answers, or none does.
+    pub(super) fn set_seeds(&mut self, result: Result<(), &str>) {
+        let event = crate::discovery::SeedEvent::Status(result.map_err(Into::into));
+        self.membership.handle_seed_event(&topology(), event, self.now());
+        self.follow();
+    }
+
+    /// A reload replaces the seeds.
+    pub(super) fn replace_seeds(&mut self) {
+        self.membership.clear_topology(&topology(), self.now());
+        self.follow();
+    }
+
     pub(super) fn limit(&mut self, members_max: usize) {
         self.membership.change_topology(self.spec(members_max), self.now());
     }
@@ -196,6 +236,8 @@ impl Scenario {
             connector,
             has_heartbeats,
             uses_failure_detector,
+            has_seeds: self.seeds.is_some(),
+            allow: self.seeds.clone().unwrap_or_default(),
             members_max,
             ..TopologySpec::new(topology())
         }

@@ -8,9 +8,13 @@ use super::scenario::{
 };
 use super::script::{node, nodes};
 use crate::{
+    allow::Allow,
     event::EventKind,
     health::Health,
-    observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
+    observation::{
+        Liveness::{Frozen, Stopped, Unanswered, Unreachable},
+        Observation,
+    },
     reason::ReasonCode,
     view::{Changes, Report, View},
 };
@@ -1056,16 +1060,21 @@ fn the_daemon_is_cut_off() {
 }
 
 #[test]
-fn the_daemon_restarts_and_first_receives_the_list_of_a_seed() {
-    let mut cluster = Scenario::with_detector(NONE, true, "a/1 b/1");
-    cluster.restart();
-    cluster.report(Report::Reset(View::partial([])));
-    cluster.beat("a/1? b/1?");
+fn all_seeds_are_gone() {
+    let mut cluster = Scenario::with_seeds(Allow::default());
+    cluster.learn("a/1 b/1");
+    cluster.set_seeds(Err("no seed answers"));
+    cluster.wait(3_600);
     cluster.check("a b");
-    assert_eq!(cluster.membership.snapshot().unconfirmed.len(), 2);
-    cluster.answer_probes("a/1");
-    cluster.declare("b/1", Unanswered);
-    cluster.check("a b:down");
+    assert_eq!(cluster.membership.snapshot().topologies.values().next().unwrap().health, Health::Degraded);
+}
+
+#[test]
+fn a_seed_names_a_node_that_has_died() {
+    let mut cluster = Scenario::with_seeds(Allow::default());
+    cluster.learn("a/1");
+    cluster.observe_candidate(node("b").name(), Observation::Unanswered);
+    cluster.check("a");
 }
 
 #[test]

@@ -217,6 +217,12 @@ fn add_topologies(
         "1 for the current health of a topology, 0 for the others.",
         health,
     );
+    let seeds = topologies.iter().filter_map(|it| Some((topology_label(it), flag(it.status.seeds_answer?))));
+    metrics.gauge(
+        "cluster_topology_seeds_answering",
+        "1 if a seed of the topology answers; absent without seeds.",
+        seeds,
+    );
     let missing = topologies.iter().map(|topology| {
         let is_missing =
             |node: &&MissingNode| matches!(node.cause, MissingCause::NotListed | MissingCause::NoNodes);

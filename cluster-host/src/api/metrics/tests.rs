@@ -18,6 +18,7 @@ fn full() -> FakeHost {
     // Counters of different strategies can have the same name. Invalid names are omitted.
     let mut office = Topology { name: "office".parse().unwrap(), strategy: "watch".to_owned(), ..topology() };
     (office.last_success, office.status.answered) = (None, false);
+    office.status.seeds_answer = Some(false);
     office.counters.insert("N1 up".to_owned(), 1);
     fake.topologies.push(office);
     fake.counters.published(&[

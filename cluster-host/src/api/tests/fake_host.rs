@@ -111,6 +111,7 @@ pub(crate) fn topology() -> Topology {
         connector_isolation: None,
         status: TopologyStatus {
             includes_self: false,
+            seeds_answer: None,
             health: Health::Degraded,
             reason: Some("no route to host".into()),
             since: at(5_000),

@@ -17,6 +17,8 @@ pub(super) struct Discovery<'a> {
     pub(super) result: &'a DryRunResult,
     /// The local node.
     pub(super) own: Option<&'a NodeName>,
+    /// Whether the members are learned from seeds. The daemon's check of the topology shows whether those answer.
+    pub(super) has_seeds: bool,
     /// Whether a check of the strategy itself failed or warned.
     pub(super) has_findings: bool,
     pub(super) elapsed: Duration,
@@ -82,17 +84,18 @@ impl Discovery<'_> {
     fn only_this_node(&self) -> Option<Check> {
         let details = format!("{} finds only this node", self.strategy);
         let fix = if self.strategy.ends_with("gossip") {
-            "start another node; if one runs, compare the secrets, check the seeds in `unicast`, and allow the UDP port of gossip"
+            "start another node; if one runs, compare the secrets, and allow the UDP port of gossip; without multicast, list some seeds in `unicast`"
         } else {
             "start another node with the same options of this topology"
         };
-        self.others()?.is_empty().then(|| Check::warn(NAME, details, fix))
+        (self.others()?.is_empty() && !self.has_seeds).then(|| Check::warn(NAME, details, fix))
     }
 
     /// The strategy has another name for a node at the host of the local node.
     fn other_name_of_this_node(&self) -> Option<Check> {
         let (own, view) = (self.own?, self.result.discovered.as_ref()?);
         if view.completeness == Completeness::Partial
+            || self.has_seeds
             || view.nodes.contains_key(own)
             || is_loopback(own.host())
         {

@@ -77,7 +77,7 @@ impl TopologyCheck<'_> {
         let strategy = usable(strategy, &subject, report);
         let connector = connector.and_then(|connector| usable(connector, &subject, report));
         let Some(strategy) = strategy else { return result };
-        let nodes = self.discover(&strategy, &subject, report).await;
+        let nodes = self.discover(&strategy, topology.has_seeds(), &subject, report).await;
         let nodes = self.with_members(name, nodes);
         result.nodes = nodes.keys().cloned().collect();
         if let Some(connector) = connector {
@@ -144,7 +144,13 @@ impl TopologyCheck<'_> {
     }
 
     /// Runs the strategy alone, and its own checks at the same time.
-    async fn discover(&self, strategy: &Component<'_>, subject: &Subject, report: &mut Report) -> Nodes {
+    async fn discover(
+        &self,
+        strategy: &Component<'_>,
+        has_seeds: bool,
+        subject: &Subject,
+        report: &mut Report,
+    ) -> Nodes {
         let started = clock::now().instant;
         let dry_run = async {
             let result = self.dry_run(strategy, subject).run(&*strategy.plugin, self.time_limit).await;
@@ -166,10 +172,21 @@ impl TopologyCheck<'_> {
         };
         let own = self.loaded.config.node.as_ref().map(|node| &node.name);
         let time_limit = self.time_limit;
-        let discovery =
-            Discovery { strategy: strategy.name, result: &result, own, has_findings, elapsed, time_limit };
+        let discovery = Discovery {
+            strategy: strategy.name,
+            result: &result,
+            own,
+            has_seeds,
+            has_findings,
+            elapsed,
+            time_limit,
+        };
         report.add(Phase::Discovery, subject, discovery.check());
-        let nodes = result.discovered.map(|view| view.nodes).unwrap_or_default();
+        // Seeds aren't members, and their names may be made up.
+        let nodes = match result.discovered {
+            Some(view) if !has_seeds => view.nodes,
+            _ => Nodes::new(),
+        };
         if let Some(node) = self.node.filter(|node| own != Some(*node)) {
             let subject = subject.node(node.as_str());
             if nodes.contains_key(node) {

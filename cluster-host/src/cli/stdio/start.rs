@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::config::{self, Diagnostic, LoadedConfig};
 
-/// Time for the answers to the first heartbeat of `gossip`. A running daemon answers a new node within 20 ms.
+/// Time for the answers to the first heartbeat of `gossip`. In a small cluster, all of them arrive within it.
 const HEARTBEAT_ANSWERS: Duration = Duration::from_millis(100);
 
 /// Keys that lead to an option, such as `["topologies", "shop", "config", "port"]`.
@@ -98,9 +98,11 @@ impl FirstRound {
         let is_awaited = |status: &TopologyStatus| {
             !status.answered && matches!(status.health, Health::Starting | Health::Running)
         };
-        // A strategy with heartbeats needs seconds until it knows that no further node exists.
+        // A strategy with heartbeats needs seconds until it knows that no further node exists. With seeds, the
+        // topology answers as soon as the learned members have.
         for status in snapshot.topologies.values().filter(|status| is_awaited(status)) {
             if status.heartbeat_timeout_ms.is_none()
+                || status.seeds_answer.is_some()
                 || now < *self.listening_since.get_or_insert(now) + HEARTBEAT_ANSWERS
             {
                 return false;

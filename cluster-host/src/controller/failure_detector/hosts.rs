@@ -2,17 +2,17 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
 };
 
 use cluster_core::{ConnectionState, Member, NodeName};
 use cluster_detector::Location;
 use tokio::{net::lookup_host, task::JoinSet};
 
-use crate::config::advertised_address;
+use crate::{config::advertised_address, net::host_and_port};
 
-/// Maximum number of addresses of one member.
-const ADDRESSES_MAX: usize = 4;
+/// Maximum number of addresses at which one member is probed.
+pub(super) const ADDRESSES_MAX: usize = 4;
 /// Maximum number of concurrent lookups. Each occupies a thread.
 const LOOKUPS_MAX: usize = 8;
 
@@ -150,15 +150,9 @@ async fn look_up(name: NodeName, hosts: Vec<String>) -> (NodeName, Vec<String>, 
         found.retain(|ip| !resolved.contains(ip));
         resolved.extend(found);
     }
-    resolved.truncate(ADDRESSES_MAX);
     (name, hosts, resolved)
 }
 
-/// Returns the host of `ip`, `ip:port`, `[ip]`, `[ip]:port`, `host` or `host:port`.
 fn without_port(address: &str) -> String {
-    match (address.parse::<SocketAddr>(), address.split_once(':')) {
-        (Ok(address), _) => address.ip().to_string(),
-        (_, Some((host, port))) if !port.contains(':') => host.to_owned(),
-        _ => address.trim_matches(['[', ']']).to_owned(),
-    }
+    host_and_port(address).0.to_owned()
 }

@@ -5,22 +5,27 @@ mod guard;
 mod hosts;
 mod network;
 mod paths;
+mod seeds;
 mod socket;
 mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason, Snapshot,
-    membership::Effect,
+    Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason, Report, Snapshot,
+    TopologyName,
+    membership::{Effect, SeedEvent},
 };
 use cluster_datagram::Version;
-use cluster_detector::{Description, Detector, NodeId, Options, Output, PORTS, Participation};
+use cluster_detector::{
+    Description, Detector, Discovery, Location, NodeId, Options, Output, PORTS, Participation,
+};
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
 
@@ -28,12 +33,16 @@ pub(crate) use self::paths::test_paths;
 use self::{
     address_tests::AddressTests,
     guard::GuardRuntime,
-    hosts::ResolvedHosts,
+    hosts::{ADDRESSES_MAX, ResolvedHosts},
     network::{BATCH_DATAGRAMS_MAX, Network},
+    seeds::Seeds,
     socket::Sockets,
     streams::test_port,
 };
-use crate::{clock, config::FailureDetectorConfig, net::neighbor_table_warning, status::Counters};
+use super::desired::DesiredTopology;
+use crate::{
+    clock, config::FailureDetectorConfig, net::neighbor_table_warning, state::PeersFile, status::Counters,
+};
 
 /// Suggested fix for a member that is up, and does not answer.
 pub(crate) const UNWATCHED_HELP: &str =
@@ -50,6 +59,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const UNWATCHED_TIME_MIN: Duration = Duration::from_secs(2);
 /// Time for the connections and handshakes of a leave message by TCP.
 const LAST_MESSAGE_TIME: Duration = Duration::from_millis(200);
+/// Time that a stopping daemon waits for the disk to take the saved peers.
+const SAVE_TIME_MAX: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent tests of TCP ports. A probe repeats a test that was left out.
 const PORT_TESTS_MAX: usize = 1_024;
 
@@ -57,19 +68,25 @@ const PORT_TESTS_MAX: usize = 1_024;
 pub(crate) struct FailureDetector {
     config: FailureDetectorConfig,
     network: Network,
+    /// Port at which other daemons reach this one.
+    pub(super) public_port: u16,
     /// Current reading of the secrets. A file system can hang, so it has a thread of its own.
     secrets: JoinSet<Result<Vec<String>, Reason>>,
     /// `None` until the local node can be described.
     detector: Option<Detector>,
     /// `None` without `disconnect_after`.
     guard: Option<GuardRuntime>,
+    discovery: Discovery,
+    seeds: Seeds,
+    /// `None` without a state directory.
+    peers_file: Option<PeersFile>,
     hosts: ResolvedHosts,
     address_tests: AddressTests,
     /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
     restored: BTreeMap<NodeName, Option<u64>>,
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
     /// Results that the controller has not taken yet.
-    observations: Vec<(NodeName, Observation)>,
+    observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
     refresh_at: Instant,
     /// Members that answered only by TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
@@ -85,7 +102,9 @@ pub(crate) struct FailureDetector {
 /// Results for the controller.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    pub(super) observations: Vec<(NodeName, Observation)>,
+    /// Each result has the topologies for which its node is a candidate.
+    pub(super) observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
+    pub(super) seeds: Vec<(TopologyName, SeedEvent)>,
     /// Attempts to connect, each with the permission of the guard.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
     pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
@@ -111,9 +130,13 @@ impl FailureDetector {
         Ok(Self {
             config: config.clone(),
             network,
+            public_port,
             secrets: JoinSet::new(),
             detector: None,
             guard: config.disconnect_after.map(|after| GuardRuntime::new(after.get())),
+            discovery: Discovery::default(),
+            seeds: Seeds::default(),
+            peers_file: None,
             hosts: ResolvedHosts::default(),
             address_tests: AddressTests::default(),
             restored: BTreeMap::new(),
@@ -130,11 +153,64 @@ impl FailureDetector {
     }
 
     /// Applies the options that a reload can change.
-    pub(super) fn configure(&mut self, config: &FailureDetectorConfig) {
+    pub(super) fn configure(
+        &mut self,
+        config: &FailureDetectorConfig,
+        topologies: &BTreeMap<TopologyName, DesiredTopology>,
+    ) {
+        let options = topologies.iter().map(|(name, topology)| (name.clone(), topology.discovery()));
+        self.discovery.configure(options.collect(), clock::now().instant);
+        self.seeds.configure(topologies.iter().map(|(name, topology)| (name, &topology.config)));
+        self.update_seeds();
+
         self.config.clone_from(config);
         self.read_secrets();
         if let Some(detector) = &mut self.detector {
             detector.set_timeout(config.timeout.get());
+        }
+    }
+
+    /// Takes what concerns discovery from the report of a strategy: seeds, and the addresses in heartbeats.
+    pub(super) fn handle_report(&mut self, topology: &TopologyName, report: &mut Report) {
+        if self.seeds.take_nodes(topology, report) {
+            self.update_seeds();
+        } else if let (Report::Apply(changes), Some(detector)) = (report, &mut self.detector) {
+            for node in changes.upserts.iter().flat_map(|record| record.to_node()) {
+                self.discovery.handle_heartbeat(detector, topology, &node, clock::now().instant);
+            }
+        }
+    }
+
+    fn update_seeds(&mut self) {
+        for (topology, seeds) in self.seeds.addresses() {
+            self.discovery.set_seeds(&topology, seeds, clock::now().instant);
+        }
+    }
+
+    /// Reads the saved peers from the state directory. Returns the topologies whose seeds have changed since.
+    pub(super) fn restore_peers(&mut self, directory: &Path) -> Vec<TopologyName> {
+        let file = self.peers_file.insert(PeersFile::open(directory));
+        let mut changed = Vec::new();
+        for (topology, saved) in file.content.clone() {
+            if !self.discovery.restore(&topology, saved, clock::now().instant) {
+                changed.push(topology);
+            }
+        }
+        changed
+    }
+
+    fn write_peers(&mut self, now: Instant) {
+        let peers = self.detector.as_ref().map(|detector| self.discovery.saved_peers(detector, now));
+        if let (Some(file), Some(peers)) = (&mut self.peers_file, peers) {
+            file.write(peers);
+        }
+    }
+
+    /// Writes the saved peers for the last time.
+    pub(super) async fn save_peers(&mut self) {
+        if let (Some(file), Some(detector)) = (self.peers_file.take(), &self.detector) {
+            let peers = self.discovery.saved_peers(detector, clock::now().instant);
+            let _elapsed = tokio::time::timeout(SAVE_TIME_MAX, file.close(peers)).await;
         }
     }
 
@@ -203,12 +279,14 @@ impl FailureDetector {
 
     /// Follows a change of a member. `None` means that it was removed.
     pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
+        self.discovery.set_member(name, member);
         if let Some(member) = member.filter(|member| !member.is_self && membership.is_watched(member)) {
             if self.hosts.member(name).is_none() {
                 if member.is_up() && member.evidence.answered {
                     self.restored.insert(name.clone(), member.incarnation);
                 }
-                if let Some(detector) = &mut self.detector {
+                // A learned member has just brought its answer along.
+                if let (Some(detector), false) = (&mut self.detector, member.evidence.answered) {
                     detector.report_again(name, clock::now().instant);
                 }
             }
@@ -299,7 +377,11 @@ impl FailureDetector {
     /// Passes the location of a node to the detector, if both are known.
     fn locate(&mut self, name: &NodeName) {
         let is_visible = self.participation(name) == Some(Participation::Connected);
-        if let (Some(detector), Some(location)) = (&mut self.detector, self.hosts.location(name)) {
+        // A learned member has answered at some address, so it doesn't have to wait for the lookup of its host name.
+        let answered_at = || Some(Location::at(self.detector.as_ref()?.address(name)?.ip()));
+        let location = self.hosts.location(name).or_else(answered_at);
+        if let (Some(detector), Some(mut location)) = (&mut self.detector, location) {
+            location.hosts.truncate(ADDRESSES_MAX);
             let member = self.hosts.member(name).unwrap_or_default();
             detector.set_member(name, location, member.is_up || is_visible, clock::now().instant);
             detector.set_connected(name, member.is_connected || is_visible);
@@ -313,21 +395,25 @@ impl FailureDetector {
     pub(super) async fn next(&mut self) -> Results {
         loop {
             self.flush();
+            let now = clock::now().instant;
+            let seeds = self.detector.as_mut().map(|it| self.discovery.advance(it, now)).unwrap_or_default();
+            if !seeds.is_empty() {
+                // The file also records the seeds, so it must not lag behind the first saved members.
+                self.write_peers(now);
+            }
+            self.flush();
             let dials =
                 self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
-            if !self.observations.is_empty() || !dials.is_empty() {
-                return Results {
-                    observations: std::mem::take(&mut self.observations),
-                    dials,
-                    unreachable_hosts: None,
-                };
+            if !self.observations.is_empty() || !dials.is_empty() || !seeds.is_empty() {
+                let observations = std::mem::take(&mut self.observations);
+                return Results { observations, seeds, dials, unreachable_hosts: None };
             }
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
                 let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
-                match of_guard {
-                    Some(due) => due.min(detector.poll_timeout()),
-                    None => detector.poll_timeout(),
-                }
+                of_guard
+                    .into_iter()
+                    .chain(self.discovery.poll_timeout())
+                    .fold(detector.poll_timeout(), Instant::min)
             });
             let mut test = None;
             tokio::select! {
@@ -337,6 +423,7 @@ impl FailureDetector {
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 Some(hosts) = self.address_tests.next() => return Results { unreachable_hosts: Some(hosts), ..Results::default() },
                 name = self.hosts.next() => self.locate(&name),
+                () = self.seeds.next() => self.update_seeds(),
                 Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
             }
             // On a busy machine, each pass ends a round. So all evidence that waits must come first.
@@ -349,6 +436,7 @@ impl FailureDetector {
                     if let Some(runtime) = &mut self.guard {
                         runtime.guard.handle_message(detector, from, &message, now);
                     }
+                    self.discovery.handle_message(detector, from, &message, now);
                     detector.handle_message(from, message, now);
                 }
             });
@@ -406,17 +494,20 @@ impl FailureDetector {
                     debug!(%node, details = suspicion.sentences().join("; "), "suspicion {}", event.as_str());
                 }
                 Output::Observed(name, observation) => {
-                    if let (Some(runtime), Some(detector)) = (&mut self.guard, &self.detector) {
+                    let Some(detector) = &mut self.detector else { continue };
+                    if let Some(runtime) = &mut self.guard {
                         runtime.guard.handle_liveness(detector, observation.liveness());
                     }
-                    if let Observation::Alive(_) = observation
-                        && let Some(address) = self.detector.as_ref().and_then(|it| it.address(&name))
-                    {
+                    if let (Observation::Alive(_), Some(address)) = (&observation, detector.address(&name)) {
                         self.address_tests.handle_answer(&name, address);
                     }
-                    if self.hosts.member(&name).is_some() {
-                        self.observations.push((name, observation));
-                    }
+                    let topologies = self.discovery.handle_observation(
+                        detector,
+                        &name,
+                        &observation,
+                        clock::now().instant,
+                    );
+                    self.observations.push((name, observation, topologies));
                 }
             }
         }
@@ -454,7 +545,9 @@ impl FailureDetector {
                 warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
             }
         }
+        self.write_peers(now);
         let Some(detector) = &self.detector else { return };
+        self.seeds.refresh();
         if let Some(runtime) = &mut self.guard {
             runtime.log_obstacles(detector, now);
         }

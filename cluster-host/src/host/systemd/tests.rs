@@ -64,6 +64,7 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
         let name: TopologyName = format!("t{index}").parse().unwrap();
         let status = TopologyStatus {
             includes_self: false,
+            seeds_answer: None,
             health,
             reason: None,
             since: at(0),

@@ -96,6 +96,7 @@ fn writes_nothing_when_only_topologies_change() {
 fn status() -> cluster_core::TopologyStatus {
     cluster_core::TopologyStatus {
         includes_self: false,
+        seeds_answer: None,
         health: cluster_core::Health::Running,
         reason: None,
         since: at(1),

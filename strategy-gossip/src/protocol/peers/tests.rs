@@ -5,6 +5,8 @@ use super::*;
 
 const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
+type Handled = Result<PeerUpdate, Received>;
+
 /// Peers in virtual time.
 struct Script {
     peers: Peers,
@@ -19,7 +21,10 @@ impl Script {
 
     fn with(config: &Config) -> Self {
         let start = crate::runtime::now().instant;
-        Self { peers: Peers::new(config), start, now: start }
+        // The first report isn't due immediately after the start.
+        let peers = Peers::new(config, start);
+        let start = start + CHANGE_INTERVAL;
+        Self { peers, start, now: start }
     }
 
     fn at(&mut self, ms: u64) -> &mut Self {
@@ -27,18 +32,29 @@ impl Script {
         self
     }
 
-    fn alive(&mut self, name: &str, incarnation: Option<u64>, zone: &str) -> PeerUpdate {
+    fn alive(&mut self, name: &str, incarnation: Option<u64>, zone: &str) -> Handled {
         self.alive_from(HOST, name, incarnation, zone)
     }
 
-    fn alive_from(&mut self, from: Ipv4Addr, name: &str, incarnation: Option<u64>, zone: &str) -> PeerUpdate {
+    fn alive_from(&mut self, from: Ipv4Addr, name: &str, incarnation: Option<u64>, zone: &str) -> Handled {
         let node = Node::try_new(name).unwrap();
         let node = if zone.is_empty() { node } else { node.attribute("zone", zone) };
-        self.peers.handle_heartbeat(self.now, from, incarnation, &Heartbeat::of_libcluster(node))
+        self.handle(from, &node, incarnation, incarnation.map(|_| Sender::default()))
     }
 
-    fn leaving(&mut self, name: &str, incarnation: u64) -> PeerUpdate {
-        self.peers.handle_leave(self.now, HOST, &name.parse().unwrap(), Some(incarnation))
+    fn leaving(&mut self, name: &str, incarnation: u64) -> Handled {
+        self.handle(HOST, &Node::try_new(name).unwrap().with_left(), Some(incarnation), None)
+    }
+
+    fn handle(
+        &mut self,
+        from: Ipv4Addr,
+        node: &Node,
+        incarnation: Option<u64>,
+        sender: Option<Sender<'_>>,
+    ) -> Handled {
+        let node = self.peers.describe(node, incarnation, from, sender);
+        self.peers.handle_node(self.now, from, node, sender)
     }
 
     fn knows(&self, name: &str) -> bool {
@@ -51,6 +67,7 @@ impl Script {
             // Each daemon with a host name has these entries.
             Some(changes) => format!("+{:?} -{:?}", changes.upserts, changes.removals)
                 .replace(r#", ".source": "10.0.0.1""#, "")
+                .replace(r#"".left": "", "#, "")
                 .replace(r#", ".ttl": "30000""#, "")
                 .replace(r#"".ttl": "30000""#, ""),
         }
@@ -62,19 +79,19 @@ impl Script {
 fn changes_are_reported_immediately_and_renewals_together() {
     let mut script = Script::new();
     assert_eq!(script.report(), "");
-    assert_eq!(script.alive("a@h", Some(1), ""), PeerUpdate::New);
-    assert_eq!(script.alive("a@h", Some(1), ""), PeerUpdate::Renewed);
+    assert_eq!(script.alive("a@h", Some(1), ""), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("a@h", Some(1), ""), Ok(PeerUpdate::Renewed));
     assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "1"})] -[]"#);
-    assert_eq!(script.at(10).alive("a@h", Some(1), ""), PeerUpdate::Renewed);
+    assert_eq!(script.at(10).alive("a@h", Some(1), ""), Ok(PeerUpdate::Renewed));
     assert_eq!(script.report(), "");
-    assert_eq!(script.at(11).alive("b@h", None, ""), PeerUpdate::New);
+    assert_eq!(script.at(11).alive("b@h", None, ""), Ok(PeerUpdate::New));
     assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "1"}), Ok(b@h{})] -[]"#);
-    assert_eq!(script.at(12).alive("a@h", Some(1), ""), PeerUpdate::Renewed);
+    assert_eq!(script.at(12).alive("a@h", Some(1), ""), Ok(PeerUpdate::Renewed));
     assert_eq!(script.at(260).report(), "");
     assert_eq!(script.at(261).report(), r#"+[Ok(a@h{".incarnation": "1"})] -[]"#);
-    assert_eq!(script.at(300).alive("a@h", Some(1), "eu"), PeerUpdate::Changed);
+    assert_eq!(script.at(300).alive("a@h", Some(1), "eu"), Ok(PeerUpdate::Changed));
     assert_eq!(script.report(), r#"+[Ok(a@h{"zone": "eu", ".incarnation": "1"})] -[]"#);
-    assert_eq!(script.at(301).alive("c@h", None, ""), PeerUpdate::New);
+    assert_eq!(script.at(301).alive("c@h", None, ""), Ok(PeerUpdate::New));
     assert_eq!(script.report(), "");
     assert_eq!(script.at(305).report(), "+[Ok(c@h{})] -[]");
 }
@@ -84,17 +101,17 @@ fn changes_are_reported_immediately_and_renewals_together() {
 #[test]
 fn late_messages_of_an_ended_incarnation_are_ignored() {
     let mut script = Script::new();
-    assert_eq!(script.alive("a@h", Some(5), ""), PeerUpdate::New);
-    assert_eq!(script.alive("a@h", Some(4), ""), PeerUpdate::Late);
-    assert_eq!(script.leaving("a@h", 4), PeerUpdate::Late);
-    assert_eq!(script.leaving("a@h", 5), PeerUpdate::Changed);
-    assert_eq!(script.leaving("a@h", 5), PeerUpdate::Renewed);
-    assert_eq!(script.alive("a@h", Some(5), ""), PeerUpdate::Late);
+    assert_eq!(script.alive("a@h", Some(5), ""), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("a@h", Some(4), ""), Err(Received::Late));
+    assert_eq!(script.leaving("a@h", 4), Err(Received::Late));
+    script.leaving("a@h", 5).unwrap();
+    assert_eq!(script.leaving("a@h", 5), Err(Received::Late));
+    assert_eq!(script.alive("a@h", Some(5), ""), Err(Received::Late));
     assert_eq!(script.report(), r#"+[] -[Ok(a@h{".incarnation": "5"})]"#);
-    assert_eq!(script.at(9_999).alive("a@h", Some(5), ""), PeerUpdate::Late);
-    assert_eq!(script.alive("a@h", Some(6), ""), PeerUpdate::New);
+    assert_eq!(script.at(9_999).alive("a@h", Some(5), ""), Err(Received::Late));
+    assert_eq!(script.alive("a@h", Some(6), ""), Ok(PeerUpdate::New));
     assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "6"})] -[]"#);
-    assert_eq!(script.leaving("other@h", 1), PeerUpdate::Changed);
+    script.leaving("other@h", 1).unwrap();
     assert_eq!(script.at(10_004).report(), r#"+[] -[Ok(other@h{".incarnation": "1"})]"#);
 }
 
@@ -103,16 +120,16 @@ fn late_messages_of_an_ended_incarnation_are_ignored() {
 fn a_node_returns_10_s_after_a_forged_leave_message() {
     for forged in [5, 6, u64::MAX] {
         let mut script = Script::new();
-        script.alive("a@h", Some(5), "");
+        script.alive("a@h", Some(5), "").unwrap();
         script.report();
-        assert_eq!(script.at(1_000).leaving("a@h", forged), PeerUpdate::Changed);
+        script.at(1_000).leaving("a@h", forged).unwrap();
         assert_eq!(script.report(), format!(r#"+[] -[Ok(a@h{{".incarnation": "{forged}"}})]"#));
         // The copies of a leave message do not prolong the time.
-        assert_eq!(script.at(5_000).leaving("a@h", forged), PeerUpdate::Renewed);
-        assert_eq!(script.at(10_999).alive("a@h", Some(5), ""), PeerUpdate::Late);
-        assert_eq!(script.at(11_000).alive("a@h", Some(5), ""), PeerUpdate::New);
+        assert_eq!(script.at(5_000).leaving("a@h", forged), Err(Received::Late));
+        assert_eq!(script.at(10_999).alive("a@h", Some(5), ""), Err(Received::Late));
+        assert_eq!(script.at(11_000).alive("a@h", Some(5), ""), Ok(PeerUpdate::New));
         assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "5"})] -[]"#);
-        assert_eq!(script.at(12_000).alive("a@h", Some(5), ""), PeerUpdate::Renewed);
+        assert_eq!(script.at(12_000).alive("a@h", Some(5), ""), Ok(PeerUpdate::Renewed));
     }
 }
 
@@ -122,13 +139,13 @@ fn a_node_returns_10_s_after_a_forged_leave_message() {
 fn a_node_returns_after_its_clock_was_corrected() {
     const DAY_MS: u64 = 86_400_000;
     let mut script = Script::new();
-    script.alive("a@h", Some(DAY_MS), "");
-    assert_eq!(script.at(4_000).alive("a@h", Some(DAY_MS), ""), PeerUpdate::Renewed);
+    script.alive("a@h", Some(DAY_MS), "").unwrap();
+    assert_eq!(script.at(4_000).alive("a@h", Some(DAY_MS), ""), Ok(PeerUpdate::Renewed));
     script.report();
-    assert_eq!(script.at(13_999).alive("a@h", Some(1), ""), PeerUpdate::Late);
-    assert_eq!(script.at(14_000).alive("a@h", Some(1), ""), PeerUpdate::New);
+    assert_eq!(script.at(13_999).alive("a@h", Some(1), ""), Err(Received::Late));
+    assert_eq!(script.at(14_000).alive("a@h", Some(1), ""), Ok(PeerUpdate::New));
     assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "1"})] -[]"#);
-    assert_eq!(script.leaving("a@h", 1), PeerUpdate::Changed);
+    script.leaving("a@h", 1).unwrap();
 }
 
 /// The daemon that started later is reported. The other one is reported 10 s after the first one has ended.
@@ -138,15 +155,15 @@ fn the_earlier_of_two_daemons_with_the_same_name_returns() {
         let mut script = Script::new();
         for second in 0..60 {
             script.at(second * 1_000);
-            assert_eq!(script.alive("a@h", Some(2), "") == PeerUpdate::New, second == 0);
-            assert_eq!(script.alive("a@h", Some(1), ""), PeerUpdate::Late);
+            assert_eq!(script.alive("a@h", Some(2), "") == Ok(PeerUpdate::New), second == 0);
+            assert_eq!(script.alive("a@h", Some(1), ""), Err(Received::Late));
         }
         if ends_with_leave {
-            assert_eq!(script.leaving("a@h", 2), PeerUpdate::Changed);
+            script.leaving("a@h", 2).unwrap();
         }
         script.report();
-        assert_eq!(script.at(68_999).alive("a@h", Some(1), ""), PeerUpdate::Late);
-        assert_eq!(script.at(69_000).alive("a@h", Some(1), ""), PeerUpdate::New);
+        assert_eq!(script.at(68_999).alive("a@h", Some(1), ""), Err(Received::Late));
+        assert_eq!(script.at(69_000).alive("a@h", Some(1), ""), Ok(PeerUpdate::New));
         assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "1"})] -[]"#);
     }
 }
@@ -156,21 +173,21 @@ fn the_earlier_of_two_daemons_with_the_same_name_returns() {
 #[test]
 fn heartbeats_of_libcluster_do_not_prolong_the_time() {
     let mut script = Script::new();
-    script.alive("a@h", Some(9), "");
-    assert_eq!(script.leaving("a@h", 9), PeerUpdate::Changed);
-    assert_eq!(script.at(5_000).alive("a@h", None, ""), PeerUpdate::New);
-    assert_eq!(script.alive("a@h", Some(5), ""), PeerUpdate::Late);
-    assert_eq!(script.at(9_999).alive("a@h", None, ""), PeerUpdate::Renewed);
-    assert_eq!(script.at(10_000).alive("a@h", Some(5), ""), PeerUpdate::New);
+    script.alive("a@h", Some(9), "").unwrap();
+    script.leaving("a@h", 9).unwrap();
+    assert_eq!(script.at(5_000).alive("a@h", None, ""), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("a@h", Some(5), ""), Err(Received::Late));
+    assert_eq!(script.at(9_999).alive("a@h", None, ""), Ok(PeerUpdate::Renewed));
+    assert_eq!(script.at(10_000).alive("a@h", Some(5), ""), Ok(PeerUpdate::New));
     assert_eq!(script.report(), r#"+[Ok(a@h{".incarnation": "5"})] -[]"#);
 }
 
 #[test]
 fn a_node_that_was_silent_is_new_again() {
     let mut script = Script::new();
-    assert_eq!(script.alive("a@h", Some(1), ""), PeerUpdate::New);
-    assert_eq!(script.at(30_000).alive("a@h", Some(1), ""), PeerUpdate::Renewed);
-    assert_eq!(script.at(60_001).alive("a@h", Some(1), ""), PeerUpdate::New);
+    assert_eq!(script.alive("a@h", Some(1), ""), Ok(PeerUpdate::New));
+    assert_eq!(script.at(30_000).alive("a@h", Some(1), ""), Ok(PeerUpdate::Renewed));
+    assert_eq!(script.at(60_001).alive("a@h", Some(1), ""), Ok(PeerUpdate::New));
 }
 
 /// The heartbeats of a BEAM node, which libcluster sends, do not hide the attributes that its daemon sends.
@@ -178,34 +195,30 @@ fn a_node_that_was_silent_is_new_again() {
 #[test]
 fn libcluster_next_to_a_daemon_does_not_hide_its_attributes() {
     let mut script = Script::new();
-    assert_eq!(script.alive("a@h", None, ""), PeerUpdate::New);
-    assert_eq!(script.alive("a@h", Some(1), "eu"), PeerUpdate::New);
-    assert_eq!(script.alive("a@h", None, ""), PeerUpdate::Renewed);
+    assert_eq!(script.alive("a@h", None, ""), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("a@h", Some(1), "eu"), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("a@h", None, ""), Ok(PeerUpdate::Renewed));
     assert_eq!(script.report(), r#"+[Ok(a@h{"zone": "eu", ".incarnation": "1"})] -[]"#);
-    assert_eq!(script.leaving("a@h", 1), PeerUpdate::Changed);
-    assert_eq!(script.alive("a@h", None, ""), PeerUpdate::New);
+    script.leaving("a@h", 1).unwrap();
+    assert_eq!(script.alive("a@h", None, ""), Ok(PeerUpdate::New));
     assert_eq!(script.at(5).report(), "+[Ok(a@h{})] -[]");
-    assert_eq!(script.alive("a@h", Some(0), ""), PeerUpdate::Late);
+    assert_eq!(script.alive("a@h", Some(0), ""), Err(Received::Late));
 }
 
 /// The incarnation is taken from the message. Only addresses that `allow` accepts are kept.
 #[test]
 fn unexpected_parts_of_a_record_are_removed() {
-    let allow = Some(vec!["10.0.0.0/8".parse().unwrap()]);
-    let mut script = Script::with(&Config { allow, ..Config::default() });
+    let allow = Some(vec!["10.0.0.0/8".to_owned()]);
+    let script = Script::with(&Config { allow, ..Config::default() });
     let node = Node::try_new("a@10.0.0.1")
         .unwrap()
         .address("10.0.0.1:1")
         .address("8.8.8.8:1")
         .with_incarnation(9)
-        .with_left()
         .attribute("zone", "eu");
-    let heartbeat = Heartbeat::of_libcluster(node);
-    script.peers.handle_heartbeat(script.now, HOST, Some(2), &heartbeat);
-    assert_eq!(
-        script.report(),
-        r#"+[Ok(a@10.0.0.1{".address": "10.0.0.1:1", "zone": "eu", ".incarnation": "2"})] -[]"#
-    );
+    let node = script.peers.describe(&node, Some(2), HOST, Some(Sender::default()));
+    assert_eq!((node.incarnation(), node.addresses().collect()), (Some(2), vec!["10.0.0.1:1"]));
+    assert_eq!(node.attribute_map()["zone"], "eu");
 }
 
 /// New names replace only nodes on the same machine that have left or are silent.
@@ -213,19 +226,19 @@ fn unexpected_parts_of_a_record_are_removed() {
 fn a_machine_has_a_limited_number_of_names() {
     let mut script = Script::new();
     for number in 0..HOST_NAMES_MAX {
-        assert_eq!(script.alive(&format!("n{number}@h"), Some(1), ""), PeerUpdate::New);
+        assert_eq!(script.alive(&format!("n{number}@h"), Some(1), ""), Ok(PeerUpdate::New));
     }
-    assert_eq!(script.alive("more@h", Some(1), ""), PeerUpdate::OverHostMax);
-    assert_eq!(script.leaving("more@h", 1), PeerUpdate::OverHostMax);
-    assert_eq!(script.alive_from(Ipv4Addr::new(10, 0, 0, 2), "real@h", Some(1), ""), PeerUpdate::New);
-    assert_eq!(script.leaving("n5@h", 1), PeerUpdate::Changed);
-    assert_eq!(script.alive("more@h", Some(1), ""), PeerUpdate::New);
+    assert_eq!(script.alive("more@h", Some(1), ""), Err(Received::OverHostMax));
+    assert_eq!(script.leaving("more@h", 1), Err(Received::OverHostMax));
+    assert_eq!(script.alive_from(Ipv4Addr::new(10, 0, 0, 2), "real@h", Some(1), ""), Ok(PeerUpdate::New));
+    script.leaving("n5@h", 1).unwrap();
+    assert_eq!(script.alive("more@h", Some(1), ""), Ok(PeerUpdate::New));
     assert!(!script.knows("n5@h"));
     script.at(20_000);
     for number in 0..5 {
-        assert_eq!(script.alive(&format!("n{number}@h"), Some(1), ""), PeerUpdate::Renewed);
+        assert_eq!(script.alive(&format!("n{number}@h"), Some(1), ""), Ok(PeerUpdate::Renewed));
     }
-    assert_eq!(script.at(31_000).alive("again@h", Some(1), ""), PeerUpdate::New);
+    assert_eq!(script.at(31_000).alive("again@h", Some(1), ""), Ok(PeerUpdate::New));
     assert!((0..5).all(|number| script.knows(&format!("n{number}@h"))));
 }
 
@@ -234,12 +247,12 @@ fn a_machine_has_a_limited_number_of_names() {
 fn the_number_of_different_names_is_limited() {
     let mut script = Script::with(&Config { max_new_node_names: 3.try_into().unwrap(), ..Config::default() });
     for name in ["a@h", "b@h", "c@h"] {
-        assert_eq!(script.alive(name, Some(1), ""), PeerUpdate::New);
+        assert_eq!(script.alive(name, Some(1), ""), Ok(PeerUpdate::New));
     }
-    assert_eq!(script.alive("d@h", Some(1), ""), PeerUpdate::OverNamesMax);
+    assert_eq!(script.alive("d@h", Some(1), ""), Err(Received::OverNamesMax));
     script.at(100_000).report();
-    assert_eq!(script.alive("d@h", Some(1), ""), PeerUpdate::OverNamesMax);
-    assert_eq!(script.alive("a@h", Some(2), ""), PeerUpdate::New);
+    assert_eq!(script.alive("d@h", Some(1), ""), Err(Received::OverNamesMax));
+    assert_eq!(script.alive("a@h", Some(2), ""), Ok(PeerUpdate::New));
 }
 
 /// The time-out of each node depends on the interval in its heartbeats. That of the cluster is the minimum.
@@ -249,48 +262,28 @@ fn intervals_and_time_outs_grow_with_the_cluster() {
     let mut script = Script::with(&config);
     assert_eq!(script.peers.interval(false), Duration::from_secs(1));
     for number in 1..400_u32 {
-        script.alive_from(number.into(), &format!("n{number}@h"), Some(1), "");
+        script.alive_from(number.into(), &format!("n{number}@h"), Some(1), "").unwrap();
     }
     assert_eq!(script.peers.interval(false), Duration::from_secs(4));
     let node = Node::try_new("slow@h").unwrap();
-    let heartbeat =
-        Heartbeat { interval: Some(Duration::from_secs(10)), members: 400, ..Heartbeat::of_libcluster(node) };
-    script.peers.handle_heartbeat(script.now, HOST, Some(1), &heartbeat);
+    script.handle(HOST, &node, Some(1), Some(Sender { interval_ms: 10_000, ..Sender::default() })).unwrap();
     let changes = script.peers.poll_changes(script.now, true).unwrap();
     assert_eq!(changes.ttl.map(|ttl| ttl.as_secs()), Some(120));
     let slow = changes.upserts.iter().last().unwrap().to_node().unwrap();
     assert_eq!(slow.to_pairs()[".ttl"], "300000");
-    assert_eq!(script.at(100_000).alive("n1@h", Some(1), ""), PeerUpdate::New);
-    assert_eq!(script.alive("slow@h", Some(1), ""), PeerUpdate::Renewed);
-}
-
-#[test]
-fn few_daemons_answer_a_new_node() {
-    let names: Vec<NodeName> = (0..100).map(|number| format!("n{number}@h").parse().unwrap()).collect();
-    let answers = |new: &NodeName| {
-        let is_answered = |local: &&NodeName| {
-            let mut script = Script::new();
-            for (number, name) in (1_u32..).zip(&names).filter(|(_, name)| name != local) {
-                script.alive_from(number.into(), name.as_str(), Some(1), "");
-            }
-            script.peers.is_answered_by(local, new)
-        };
-        names.iter().filter(is_answered).cloned().collect::<Vec<_>>()
-    };
-    let [first, second] = ["new@h", "other@h"].map(|new| answers(&new.parse().unwrap()));
-    assert_eq!((first.len(), second.len()), (ANSWERS_MAX, ANSWERS_MAX));
-    assert_ne!(first, second, "different daemons must answer different nodes");
+    assert_eq!(script.at(100_000).alive("n1@h", Some(1), ""), Ok(PeerUpdate::New));
+    assert_eq!(script.alive("slow@h", Some(1), ""), Ok(PeerUpdate::Renewed));
 }
 
 #[test]
 fn silent_nodes_are_removed_from_memory() {
     let mut script = Script::new();
-    script.alive("a@h", Some(9), "");
+    script.alive("a@h", Some(9), "").unwrap();
     script.report();
-    script.at(30_000).alive("b@h", None, "");
+    script.at(30_000).alive("b@h", None, "").unwrap();
     script.report();
     assert!(script.knows("a@h"));
-    script.at(31_000).alive("b@h", None, "");
+    script.at(31_000).alive("b@h", None, "").unwrap();
     script.report();
     assert!(!script.knows("a@h") && script.knows("b@h"));
 }
@@ -309,10 +302,10 @@ proptest! {
             ms += wait;
             script.at(ms);
             if *leaves {
-                script.leaving("a@h", *incarnation);
+                _ = script.leaving("a@h", *incarnation);
                 left = left.max(Some(*incarnation));
             } else {
-                script.alive("a@h", Some(*incarnation), "");
+                _ = script.alive("a@h", Some(*incarnation), "");
             }
             ms += 300;
             let report = script.at(ms).report();

@@ -63,9 +63,9 @@ fn accepts_recorded_heartbeats_of_libcluster() {
     let cjk = "日".repeat(245) + "@127.0.0.1";
     let plain: [&str; 7] = ["a@127.0.0.1", "a@b.c", &long, &longest, "n1@höst.local", "n1@日本.local", &cjk];
     let files = fixtures("gossip");
-    // Not accepted without a secret: encrypted heartbeats, one of an Erlang node without a name, and two that
+    // Not accepted without a secret: encrypted heartbeats, one of an Erlang node without a name, and three that
     // no node sends.
-    let ignored = ["secret", "nonode", "compressed", "trailing-bytes"];
+    let ignored = ["secret", "nonode", "compressed", "extra-keys", "trailing-bytes"];
     let count = files.iter().filter(|(file, _)| !ignored.iter().any(|part| file.contains(part))).count();
     let expected: [(Option<&str>, &[&str], usize); 4] = [
         (None, &plain, count),

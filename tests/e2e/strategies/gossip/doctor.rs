@@ -8,17 +8,20 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
+use cluster_sdk::{LocalNode, Now};
 use expect_test::expect;
 use socket2::SockRef;
+use strategy_gossip::protocol::{Protection, Protocol};
 use test_support::pause;
 
 use crate::harness::{doctor::Setup, host::Host, lan::Lan};
 
 const A: &str = "a@127.0.0.1";
 const B: &str = "b@127.0.0.1";
+const SECRET: &str = "the secret of the tests";
 const FAST: &str = "heartbeat_interval = \"500ms\"";
 
 /// Returns a setup for the node `a`, whose daemon does not run.
@@ -115,9 +118,9 @@ fn reports_a_wrong_interface_address() {
     };
     let interface = "multicast_if = \"127.0.0.1\"";
     with(interface, "multicast_if = \"192.0.2.9\"").check(&expect![[r#"
-        fail multicast [lan] cannot send multicast on 192.0.2.9: Cannot assign requested address (os error 99)
-          fix: set multicast_if to the address of an interface that carries multicast, or list the nodes in unicast
-        check failed: multicast (lan): cannot send multicast on 192.0.2.9: Cannot assign requested address (os error 99); to fix it: set multicast_if to the address of an interface that carries multicast, or list the nodes in unicast.
+        fail multicast [lan] cannot use multicast on 192.0.2.9: Cannot assign requested address (os error 99)
+          fix: set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast
+        check failed: multicast (lan): cannot use multicast on 192.0.2.9: Cannot assign requested address (os error 99); to fix it: set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast.
     "#]]);
     with(interface, "if_addr = \"192.0.2.9\"").check(&expect![[r#"
         fail socket [lan] cannot bind 192.0.2.9:PORT: Cannot assign requested address (os error 99)
@@ -150,24 +153,27 @@ fn reports_two_nodes_with_the_same_name() {
     let _hosts = [start_b(&lan, ""), start_b(&lan, "")];
     let config = lan.config(B, FAST);
     Setup::new(&config, lan.plugins.path()).diagnose().check(&expect![[r#"
-        fail same name [lan] 2 nodes use the name b@127.0.0.1, at 127.0.0.1
+        fail same name [lan] two nodes use the name b@127.0.0.1, one of them at 127.0.0.1
           fix: give each node its own name in [node]
-        check failed: same name (lan): 2 nodes use the name b@127.0.0.1, at 127.0.0.1; to fix it: give each node its own name in [node].
+        check failed: same name (lan): two nodes use the name b@127.0.0.1, one of them at 127.0.0.1; to fix it: give each node its own name in [node].
     "#]]);
 }
 
-/// Sends heartbeats of a node `c` whose clock is an hour ahead, until this value is dropped. The clock shows
-/// in its start time.
+/// Sends authenticated heartbeats of a node `c` whose clock is an hour ahead, until this value is dropped.
 struct FutureNode(Arc<AtomicBool>, Option<JoinHandle<()>>);
 
 impl FutureNode {
     fn start(lan: &Lan) -> Self {
         #[expect(clippy::disallowed_methods, reason = "this test needs the real time")]
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
-        let start = u64::try_from(now).unwrap() + 3_600_000;
-        let mut datagram = b"heartbeat::\x83\x74\0\0\0\x02\x77\x04node\x77\x0bc@127.0.0.1".to_vec();
-        datagram.extend_from_slice(b"\x77\x0bincarnation\x6d\0\0\0\x08");
-        datagram.extend_from_slice(&start.to_be_bytes());
+        let now = Now { instant: test_support::now(), wall: SystemTime::now() + Duration::from_hours(1) };
+        let mut local = LocalNode::default();
+        (local.cluster, local.name) = ("test".to_owned(), Some("c@127.0.0.1".parse().unwrap()));
+        (local.incarnation, local.present) = (1, true);
+        let mut protocol = Protocol::new("lan", &serde_json::from_str("{}").unwrap(), 0, now);
+        protocol.set_local(local, now.instant);
+        protocol.set_protection(Protection::authenticated_gossip(&[SECRET]), now.instant);
+        let datagram = protocol.poll_transmit(Now { instant: protocol.poll_timeout(), ..now }).remove(0);
+
         let ended = Arc::new(AtomicBool::new(false));
         let (flag, port) = (Arc::clone(&ended), lan.port);
         let thread = thread::spawn(move || {
@@ -192,13 +198,19 @@ impl Drop for FutureNode {
 #[test]
 fn reports_a_node_whose_clock_is_ahead() {
     let lan = Lan::new();
-    let _b = start_b(&lan, "");
+    let config = |node| {
+        let options = format!("{FAST}\nsecret = {SECRET:?}");
+        lan.config(node, &options).replace("\"gossip\"", "\"authenticated_gossip\"")
+    };
+    let b = start(&lan, config(B));
     let _c = FutureNode::start(&lan);
-    setup(&lan, "").diagnose().check_warned(&expect![[r#"
-        warn clocks [lan] c@127.0.0.1 started N s in the future: its clock is ahead, or this one is behind
-          fix: synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'
-        no check failed, but there is a warning: clocks (lan): c@127.0.0.1 started N s in the future: its clock is ahead, or this one is behind; to fix it: synchronise both clocks with NTP: 'timedatectl set-ntp true', or 'chronyc makestep'.
-    "#]]);
+    b.wait_health("lan", "degraded", &["its clock differs", "run the failure detector"]);
+
+    // The check `discovery` fails too, unless it ends before a heartbeat with the wrong time arrives.
+    let report = Setup::new(&config(A), lan.plugins.path()).diagnose().text();
+    let warning = "warn clocks [lan] the clock of c@127.0.0.1 differs by N s, so its heartbeats are ignored\n  \
+                   fix: synchronize both clocks with NTP";
+    assert!(report.contains(warning), "{report}");
 }
 
 /// The host in the node name belongs to another machine, or it is a loopback address although other nodes are

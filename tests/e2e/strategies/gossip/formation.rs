@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, net::TcpListener};
 
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::free_port;
 
 use crate::harness::{
     host::{Host, outcome},
@@ -210,11 +211,21 @@ fn only_nodes_with_the_same_secret_find_each_other() {
 /// Without multicast, nodes find each other through `unicast`, by address or by host name.
 #[test]
 fn finds_nodes_by_unicast() {
-    let (first, second) = (Lan::new(), Lan::new());
-    let alice = first.start(ALICE, &format!("unicast = [\"127.0.0.1:{}\"]", second.port));
-    let bob = second.start(BOB, &format!("unicast = [\"localhost:{}\"]", first.port));
-    alice.wait_up(&[ALICE, BOB]);
-    bob.wait_up(&[ALICE, BOB]);
+    let port = free_port();
+    let start = |node, seed: &str, port| {
+        let lan = Lan::new();
+        let options = format!("unicast = [\"{seed}\"]\n[failure_detector]\nsecret = \"s\"\nport = {port}");
+        (lan.start(node, &options), lan)
+    };
+    let (by_address, by_name) = (format!("127.0.0.1:{port}"), format!("localhost:{port}"));
+    let hosts = [
+        start(ALICE, &by_address, port),
+        start(BOB, &by_address, free_port()),
+        start(CAROL, &by_name, free_port()),
+    ];
+    for (host, _) in &hosts {
+        host.wait_up(&ALL);
+    }
 }
 
 /// Broadcast works in place of multicast.

@@ -105,7 +105,7 @@ fn no_version_of_libcluster_connects_to_a_leaving_node() {
     let _other = lan.start("other@127.0.0.1", "");
     peer.wait_received("other@127.0.0.1");
     let log = peer.0.log();
-    let (_, after) = log.split_once("leaving =>").expect("a leave message");
+    let (_, after) = log.split_once("leave\n").expect("a leave message");
     assert!(
         !after.contains(&format!("3.5 {RUSTY}")) && !after.contains(&format!("newest {RUSTY}")),
         "{after}"

@@ -46,6 +46,8 @@ listen(#{node := Self} = State) ->
                         {ok, Name} -> io:format("newest ~ts~n", [Name]);
                         ignored -> ok
                     end;
+                %% libcluster ignores a daemon's own messages. This one is a CBOR map whose first field marks a leave.
+                {ok, <<"cluster-host::", _, 0, 1, _/binary>>} -> io:format("leave~n");
                 _ -> ok
             end,
             listen(State)

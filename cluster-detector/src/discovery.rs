@@ -1,0 +1,236 @@
+//! Learns members from other daemons, over the failure detector's sessions.
+//!
+//! ```text
+//! newcomer                          seed                  member
+//!    ── MembersRequest, Join ─────────►
+//!    ◄─────────────────── Members, Join ─
+//!    ── Ping, Join ──────────────────────────────────────────►
+//!    ◄──────────────────────────────────────────── Ack, Ping ─
+//!    ── Ack ─────────────────────────────────────────────────►
+//! ```
+//!
+//! # Rules
+//!
+//! 1. **An address is only a candidate.** A node becomes a member when its own daemon answers under its name. So an
+//!    outdated list, a recorded heartbeat or a reused address costs a handshake, and nothing else.
+//! 2. A list includes the daemons that have only just joined. So of two newcomers, the later one learns of the other.
+//! 3. The request is repeated from time to time, with a digest of the members. That repairs missed joins and merges
+//!    the sides of a partition, like the push/pull of [memberlist].
+//! 4. A watcher is in no list, so newcomers don't contact it. Its seeds tell it about them instead.
+//! 5. While no seed answers, the peers of the last day stand in for the seeds, unless they have moved on.
+//! 6. **An ack shows that a daemon lives, and not that it still belongs to the cluster.** So its description names its
+//!    topologies and their seeds. A member whose seeds have changed has to list the local node, or be named by another
+//!    daemon. Otherwise, it has moved to another cluster, and is removed.
+//! 7. With multicast, a daemon whose heartbeat is new acts as the seed.
+//!
+//! [memberlist]: https://github.com/hashicorp/memberlist#protocol
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use cluster_core::{Member, Node, NodeName, Observation, TopologyName, membership::SeedEvent};
+use cluster_datagram::{Endpoint, Transport};
+
+pub use self::topology::{DiscoveryOptions, SavedPeers, Seed};
+use self::topology::{Origin, Topology};
+use crate::{
+    Detector,
+    message::{Body, Members, Message, NodeId, TAGS_MAX, TopologyTag},
+};
+
+mod topology;
+
+/// Time between two looks at the candidates, while there are any. The start of an application may wait for them.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Exchange of members between daemons, without I/O.
+///
+/// 1. Describe the topologies with [`Discovery::configure`] and [`Discovery::set_seeds`], and follow the membership
+///    with [`Discovery::set_member`].
+/// 2. Pass each received message to [`Discovery::handle_message`] before the detector gets it.
+/// 3. Pass each result of the detector to [`Discovery::handle_observation`].
+/// 4. After taking the detector's outputs, and at the time of [`Discovery::poll_timeout`], call [`Discovery::advance`].
+#[derive(Debug, Default)]
+pub struct Discovery {
+    topologies: BTreeMap<TopologyName, Topology>,
+    /// The topologies as the local description names them.
+    tags: Vec<TopologyTag>,
+    /// Time of the next look at the candidates.
+    check_at: Option<Instant>,
+}
+
+impl Discovery {
+    /// Replaces the topologies. One whose seeds have changed starts afresh, without its saved peers.
+    pub fn configure(&mut self, topologies: BTreeMap<TopologyName, DiscoveryOptions>, now: Instant) {
+        let mut previous = std::mem::take(&mut self.topologies);
+        for (name, options) in topologies {
+            let topology = match previous.remove(&name) {
+                Some(topology) => topology.with_options(options, now),
+                None => Topology::new(name.to_string(), options, now),
+            };
+            self.topologies.insert(name, topology);
+        }
+        self.tags = self.topologies.values().map(|topology| topology.tag).collect();
+    }
+
+    /// Replaces the addresses of a topology's seeds.
+    pub fn set_seeds(&mut self, name: &TopologyName, seeds: Vec<Seed>, now: Instant) {
+        if let Some(topology) = self.topologies.get_mut(name) {
+            topology.set_seeds(seeds, now);
+        }
+    }
+
+    /// Follows a change of a member. `None` means that it was removed.
+    pub fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
+        for (topology_name, topology) in &mut self.topologies {
+            let is_member = member.is_some_and(|it| it.topologies.iter().any(|it| it.name == *topology_name));
+            topology.set_member(NodeId::of(name), is_member);
+        }
+    }
+
+    /// Handles a heartbeat that a strategy has reported. It has an effect only with [`Node::with_daemon`].
+    pub fn handle_heartbeat(
+        &mut self,
+        detector: &mut Detector,
+        name: &TopologyName,
+        node: &Node,
+        now: Instant,
+    ) {
+        if let Some(topology) = self.topologies.get_mut(name) {
+            topology.handle_heartbeat(detector, node, now);
+        }
+    }
+
+    /// Handles the parts of a message that concern discovery.
+    pub fn handle_message(
+        &mut self,
+        detector: &mut Detector,
+        from: Endpoint,
+        message: &Message,
+        now: Instant,
+    ) {
+        match &message.body {
+            Some(Body::MembersRequest(request)) => {
+                if let Some(topology) = self.topology(&request.topology, from) {
+                    if !topology.accepts(detector, from.address, message, request) {
+                        return;
+                    }
+                    topology.handle_request(detector, from, message, request);
+                    // Only a watcher asks without joining.
+                    if message.join.is_none() && !detector.is_own(message) {
+                        topology.add_watcher(from, &request.reply_topology, now);
+                    }
+                } else {
+                    let reply = Members {
+                        topology: request.reply_topology.clone(),
+                        source: None,
+                        members: Vec::new(),
+                    };
+                    detector.send(vec![from], Body::Members(reply));
+                }
+            }
+            Some(Body::Members(members)) => {
+                if let Some(topology) = self.topology(&members.topology, from) {
+                    topology.handle_members(detector, from.address, message, members, now);
+                }
+            }
+            _ => {}
+        }
+
+        // The list has gone out first, so that a newcomer knows the members before it answers our ping.
+        let Some(join) = &message.join else { return };
+        let Ok(name) = join.name.parse() else { return };
+        let source = match from.transport {
+            Transport::Udp => from.address,
+            // The source port of a TCP connection is not that of the daemon.
+            Transport::Tcp => SocketAddr::new(from.address.ip(), detector.options.port),
+        };
+        for topology in &join.topologies {
+            if let Some(topology) = self.topology(topology, from).filter(|it| it.options.learns) {
+                topology.add_candidate(detector, &name, join.advertised.unwrap_or(source), Origin::Join, now);
+            }
+        }
+    }
+
+    /// Returns a topology, unless it is hidden from the daemon at an address.
+    fn topology(&mut self, name: &str, from: Endpoint) -> Option<&mut Topology> {
+        let topology = self.topologies.values_mut().find(|topology| topology.name == name)?;
+        (!topology.options.is_loopback_only || from.address.ip().is_loopback()).then_some(topology)
+    }
+
+    /// Handles a result of the detector. Returns the topologies for
+    /// [`Membership::handle_candidate`](cluster_core::Membership::handle_candidate).
+    pub fn handle_observation(
+        &mut self,
+        detector: &mut Detector,
+        name: &NodeName,
+        observation: &Observation,
+        now: Instant,
+    ) -> Vec<TopologyName> {
+        let mut names = Vec::new();
+        for (topology_name, topology) in &mut self.topologies {
+            if topology.handle_observation(detector, NodeId::of(name), observation, now) {
+                names.push(topology_name.clone());
+            }
+        }
+        names
+    }
+
+    /// Handles all deadlines that have passed. Returns the events for
+    /// [`Membership::handle_seed_event`](cluster_core::Membership::handle_seed_event).
+    pub fn advance(&mut self, detector: &mut Detector, now: Instant) -> Vec<(TopologyName, SeedEvent)> {
+        detector.set_topologies((self.tags.len() <= TAGS_MAX).then_some(&self.tags));
+        for topology in self.topologies.values_mut().filter(|topology| topology.round_at <= now) {
+            topology.run_round(detector, now);
+        }
+        if self.check_at.is_some_and(|at| now < at) {
+            return Vec::new();
+        }
+        self.check_at = Some(now + CHECK_INTERVAL);
+
+        let mut ended = Vec::new();
+        let mut events = Vec::new();
+        for (name, topology) in &mut self.topologies {
+            ended.extend(topology.take_ended_candidates(detector, now));
+            let moved = topology.take_moved_members(detector, now);
+            let status = topology.take_status(now).map(SeedEvent::Status);
+            events.extend(moved.into_iter().chain(status).map(|event| (name.clone(), event)));
+        }
+
+        ended.retain(|id| !self.topologies.values().any(|topology| topology.candidates.contains_key(id)));
+        for id in ended {
+            let Some(peer) = detector.peers.get_mut(id) else { continue };
+            // The pings that look for a dead member must not pull back a machine that has moved to another cluster.
+            peer.joins = Vec::new();
+            if !peer.is_listed {
+                let name = peer.name.clone();
+                detector.remove_member(&name, now);
+            }
+        }
+        events
+    }
+
+    /// Returns when to call [`Discovery::advance`] next. The detector's own deadlines cover the less urgent work.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let is_busy = self.topologies.values().any(|topology| !topology.candidates.is_empty());
+        let check_at = if is_busy { self.check_at } else { None };
+        self.topologies.values().map(|topology| topology.round_at).chain(check_at).min()
+    }
+
+    /// Returns the recent peers of the topologies with seeds, and forgets those that have expired. Call it every few
+    /// seconds.
+    pub fn saved_peers(&mut self, detector: &Detector, now: Instant) -> BTreeMap<TopologyName, SavedPeers> {
+        let topologies = self.topologies.iter_mut();
+        topologies.filter_map(|(name, it)| Some((name.clone(), it.saved_peers(detector, now)?))).collect()
+    }
+
+    /// Restores the peers of a topology after a restart. The time in between doesn't count. Returns `false`, and
+    /// restores nothing, if the topology has other seeds now.
+    pub fn restore(&mut self, name: &TopologyName, saved: SavedPeers, now: Instant) -> bool {
+        self.topologies.get_mut(name).is_none_or(|topology| topology.restore(saved, now))
+    }
+}

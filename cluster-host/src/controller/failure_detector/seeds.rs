@@ -1,0 +1,152 @@
+//! Turns the entries of `unicast`, and the nodes of a topology with `seeds = true`, into addresses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use cluster_core::{Completeness, Node, NodeList, NodeName, Report, TopologyName, View};
+use cluster_detector::{ADVERTISE_ATTRIBUTE, Seed};
+use tracing::warn;
+
+use super::hosts::ResolvedHosts;
+use crate::{config::TopologyConfig, net::host_and_port};
+
+/// Maximum number of a source's nodes that are kept as seeds. One that runs is enough.
+const NODES_MAX: usize = 256;
+
+/// Part of a source, such as a DNS name.
+type Part = Option<Arc<str>>;
+
+/// Seeds of all topologies.
+///
+/// Each seed has the name `seed@HOST` or `seed@HOST:PORT` here, so that it can be looked up like a member.
+#[derive(Debug, Default)]
+pub(super) struct Seeds {
+    topologies: BTreeMap<TopologyName, Source>,
+    hosts: ResolvedHosts,
+    /// Seeds whose failed lookup has been logged.
+    unresolved: BTreeSet<NodeName>,
+}
+
+#[derive(Debug)]
+struct Source {
+    config: TopologyConfig,
+    /// Seeds of each node that the strategy has reported.
+    reported: BTreeMap<(Part, NodeName), Vec<NodeName>>,
+}
+
+impl Seeds {
+    /// Replaces the topologies. A strategy that keeps running won't repeat its nodes, so they stay.
+    pub(super) fn configure<'a>(
+        &mut self,
+        topologies: impl Iterator<Item = (&'a TopologyName, &'a TopologyConfig)>,
+    ) {
+        let mut previous = std::mem::take(&mut self.topologies);
+        for (name, config) in topologies.filter(|(_, config)| config.has_seeds()) {
+            let kept = previous.remove(name).filter(|it| config.seeds && it.config.config == config.config);
+            let reported = kept.map(|it| it.reported).unwrap_or_default();
+            self.topologies.insert(name.clone(), Source { config: config.clone(), reported });
+        }
+    }
+
+    /// Takes the nodes out of a report, if they are seeds. Returns whether they are.
+    pub(super) fn take_nodes(&mut self, topology: &TopologyName, report: &mut Report) -> bool {
+        let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.seeds) else {
+            return false;
+        };
+        match std::mem::replace(report, Report::Reset(View::partial([]))) {
+            Report::Reset(view) => {
+                if view.completeness == Completeness::Complete {
+                    source.reported.retain(|(part, _), _| *part != view.part);
+                }
+                source.add(&view.part, &view.nodes);
+            }
+            Report::Apply(changes) => {
+                for name in changes.removals.iter().chain(changes.silent.iter()).flat_map(|it| it.to_name()) {
+                    source.reported.retain(|(_, other), _| *other != name);
+                }
+                source.add(&changes.part, &changes.upserts);
+            }
+        }
+        true
+    }
+
+    /// Returns the current addresses of each topology's seeds, and starts the lookups of new host names.
+    pub(super) fn addresses(&mut self) -> Vec<(TopologyName, Vec<Seed>)> {
+        let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
+        let mut all = Vec::new();
+        for (topology, source) in &self.topologies {
+            let mut seeds = Vec::new();
+            for name in source.names() {
+                unused.remove(&name);
+                self.hosts.set_unlisted(&name);
+                let port = host_and_port(name.host()).1;
+                seeds.extend(
+                    self.hosts
+                        .location(&name)
+                        .unwrap_or_default()
+                        .hosts
+                        .into_iter()
+                        .map(|ip| Seed { ip, port }),
+                );
+            }
+            all.push((topology.clone(), seeds));
+        }
+        for name in &unused {
+            self.hosts.remove(name);
+            self.unresolved.remove(name);
+        }
+        all
+    }
+
+    /// Looks up all host names again.
+    pub(super) fn refresh(&mut self) {
+        for name in Vec::from_iter(self.hosts.names().cloned()) {
+            self.hosts.resolve(&name);
+        }
+    }
+
+    /// Waits until a lookup has ended. It is cancel safe.
+    pub(super) async fn next(&mut self) {
+        let name = self.hosts.next().await;
+        if self.hosts.location(&name).unwrap_or_default().hosts.is_empty()
+            && self.unresolved.insert(name.clone())
+        {
+            warn!(seed = name.host(), help = "correct the name, or add it to DNS", "seed has no address");
+        }
+    }
+}
+
+impl Source {
+    fn add(&mut self, part: &Part, nodes: &NodeList) {
+        for node in nodes.iter().flat_map(|record| record.to_node()) {
+            if self.reported.len() >= NODES_MAX {
+                self.reported.pop_first();
+            }
+            self.reported.insert((part.clone(), node.name().clone()), seeds_of(&node));
+        }
+    }
+
+    fn names(&self) -> BTreeSet<NodeName> {
+        let mut names = BTreeSet::from_iter(self.reported.values().flatten().cloned());
+        names.extend(self.config.unicast().iter().filter_map(|seed| seed_name(seed)));
+        names
+    }
+}
+
+/// Returns where the daemon of a node may listen. The ports in its addresses are those of the application.
+fn seeds_of(node: &Node) -> Vec<NodeName> {
+    if let Some(advertised) = node.attribute_map().get(ADVERTISE_ATTRIBUTE) {
+        return Vec::from_iter(seed_name(advertised));
+    }
+    let mut addresses = Vec::from_iter(node.addresses());
+    if addresses.is_empty() {
+        addresses.push(node.name().host());
+    }
+    addresses.into_iter().filter_map(|address| seed_name(host_and_port(address).0)).collect()
+}
+
+fn seed_name(address: &str) -> Option<NodeName> {
+    format!("seed@{address}").parse().ok()
+}
