@@ -152,7 +152,7 @@ test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs mic
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 
 # Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
-UPGRADE_FROM ?= fb29be02e192ee65b05a3ec9d686ec8e9aecfbb7
+UPGRADE_FROM ?= 2f3bd68b52e855c051f0bd18b30a04d9954d5f4b
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
