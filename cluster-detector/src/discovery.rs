@@ -21,7 +21,7 @@
 //! 6. **An ack shows that a daemon lives, and not that it still belongs to the cluster.** So its description names its
 //!    topologies and their seeds. A member whose seeds have changed has to list the local node, or be named by another
 //!    daemon. Otherwise, it has moved to another cluster, and is removed.
-//! 7. With multicast, a daemon whose heartbeat is new acts as the seed.
+//! 7. With multicast, a newly heard daemon acts as the seed.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
 

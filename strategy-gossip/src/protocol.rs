@@ -42,6 +42,8 @@ const NAMELESS: &str = "nonode@nohost";
 /// The answers to a new node are spread over this time per answering daemon. That limits the number of answers per
 /// second while many nodes start.
 const ANSWER_SPACING: Duration = Duration::from_millis(10);
+/// Longest delay of an answer, so that a new node hears all members within a second, however many there are.
+const ANSWER_DELAY_MAX: Duration = Duration::from_millis(500);
 /// Mean number of daemons that answer a new node if it doesn't need to hear from all of them.
 const ANSWERS: u32 = 4;
 
@@ -272,7 +274,8 @@ impl Protocol {
         let members = self.peers.members();
         let answers = if needs_all { members } else { members.min(ANSWERS) };
         if self.random.u32(..members) < answers {
-            self.schedule.request(now + (ANSWER_SPACING * answers).mul_f64(self.random.f64()));
+            let window = (ANSWER_SPACING * answers).min(ANSWER_DELAY_MAX);
+            self.schedule.request(now + window.mul_f64(self.random.f64()));
         }
     }
 

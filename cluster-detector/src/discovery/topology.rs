@@ -32,7 +32,7 @@ const MISSES_BEFORE_SEARCH: u32 = 3;
 /// Number of seeds, and of saved peers, that one round tries. Further ones take turns.
 const SEEDS_PER_ROUND: usize = 4;
 const SAVED_PER_ROUND: usize = 16;
-/// Time for which the membership may leave a candidate waiting that has answered. It may be full.
+/// How long a candidate that has answered waits to become a member. The topology may be at `members_max`.
 const CANDIDATE_TIME: Duration = Duration::from_secs(5);
 const CANDIDATES_MAX: usize = 10_000;
 /// Time between two searches for members that may have moved to another cluster.
@@ -41,7 +41,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const STRAY_TIME: Duration = Duration::from_secs(4);
 /// Number of watchers that are told about newcomers. Further ones find them with their next request.
 const WATCHERS_MAX: usize = 1_024;
-/// Running time of the daemon for which it remembers a peer that is gone. Serf's `reconnect_timeout` is the same.
+/// How long a departed peer is remembered, counting only the daemon's running time. Serf's `reconnect_timeout` is
+/// the same.
 const SAVED_HOURS: u64 = 24;
 /// Number of saved peers in addition to the members.
 const SAVED_MAX: usize = 1_024;
@@ -192,6 +193,7 @@ impl Topology {
     }
 
     pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>, now: Instant) {
+        // While the old seeds are silent, the new ones shouldn't have to wait for the backoff.
         if seeds != self.seeds && self.misses > 0 {
             self.round_at = now;
         }
@@ -259,6 +261,7 @@ impl Topology {
         header: &Message,
         request: &MembersRequest,
     ) {
+        // The request has come back to us, which is how a daemon finds out that it is one of its own seeds.
         if detector.is_own(header) {
             if self.is_seed(from.address) {
                 self.own_address = Some(from.address);
@@ -320,6 +323,7 @@ impl Topology {
         }
 
         self.has_list = true;
+        // Only the reply to a request postpones the next one. Otherwise, steady news would let a watcher's lease expire.
         if is_from_seed && self.misses > 0 {
             self.last_seed = Some((from, header.sender));
             self.stranger = None;
@@ -568,7 +572,7 @@ impl Topology {
                     moved.push(SeedEvent::Moved(peer.name.clone(), reason.into()));
                 }
                 (Standing::Stray, Some(due)) if *due <= now && is_informed => {
-                    let reason = "the seeds have changed, here or there, and lead to another cluster".into();
+                    let reason = "the node's seeds or ours have changed to another cluster".into();
                     moved.push(SeedEvent::Moved(peer.name.clone(), reason));
                 }
                 (Standing::Stray, Some(due)) if is_informed => {
@@ -576,6 +580,7 @@ impl Topology {
                     // By now, the seed has noticed the change too, so its list is up to date.
                     self.round_at = now;
                 }
+                // The grace period starts now, or starts over while a watcher has nobody to ask.
                 (Standing::Stray, _) => {
                     self.strays.insert(*id, now + STRAY_TIME);
                 }
