@@ -11,7 +11,10 @@ use crate::{
     filter::MemberFilter,
     follower::Follower,
     http::{HttpClient, Response},
-    json::{Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, Topologies, UpdatedNode},
+    json::{
+        Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, RestartRisk, SecretHolder, Topologies,
+        UpdatedNode,
+    },
     update::Message,
     url::encode,
 };
@@ -158,7 +161,7 @@ impl Client {
         self.get(&format!("/v1/members/{}", encode(node.as_str()))).await?.json()
     }
 
-    /// Removes a node that no strategy reports any more.
+    /// Removes a node that is gone, from all daemons that the failure detector reaches.
     ///
     /// # Errors
     /// A node that strategies still report is an error with the status 409. For other errors, see
@@ -189,6 +192,22 @@ impl Client {
     /// The daemon cannot be reached, or refuses the request.
     pub async fn daemon(&self) -> Result<Daemon, Error> {
         self.get("/v1/daemon").await?.json()
+    }
+
+    /// Returns why restarting the daemon would not give back the same cluster. Normally, the list is empty.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn restart_risks(&self) -> Result<Vec<RestartRisk>, Error> {
+        self.get("/v1/restart-risks").await?.json()
+    }
+
+    /// Asks all members and watchers which secrets they hold. Without a failure detector, the list is empty.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn secrets(&self) -> Result<Vec<SecretHolder>, Error> {
+        self.get("/v1/secrets").await?.json()
     }
 
     /// Reloads the configuration and the plugins of the daemon.

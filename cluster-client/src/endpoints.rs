@@ -13,7 +13,7 @@ use crate::url::encode;
 pub struct ServiceQuery {
     /// Attribute `service` of the instances. For members without it, the name of a topology.
     pub service: String,
-    /// Word in their attribute `tags`, which is separated by commas. With a tag, the endpoints are never stale.
+    /// A tag or a role that they must have. The endpoints of a role are never stale.
     pub tag: Option<String>,
 }
 
@@ -26,6 +26,10 @@ pub struct Endpoints {
     pub stale: bool,
     /// Whether the daemon reaches no other member. Other daemons may then have a very different list.
     pub isolated: bool,
+    /// Whether there may be further instances, because the daemon hasn't heard from a source of the service, or from any
+    /// of its seeds. It is absent if it is false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incomplete: bool,
     /// Endpoints in the order of their nodes. If the list is empty, the service has no usable instance.
     pub endpoints: Vec<Endpoint>,
 }
@@ -44,7 +48,7 @@ pub struct Endpoint {
 }
 
 impl ServiceQuery {
-    /// Selects only the instances with a tag.
+    /// Selects only the instances with a tag or a role.
     #[must_use]
     pub fn with_tag(self, tag: &str) -> Self {
         Self { tag: Some(tag.to_owned()), ..self }

@@ -107,6 +107,29 @@ pub struct Daemon {
     pub member_versions: BTreeMap<NodeName, String>,
 }
 
+/// An element of `/v1/restart-risks`: a reason why restarting the daemon would not give back the same cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct RestartRisk {
+    /// What would go wrong.
+    pub reason: String,
+    /// Suggested fix.
+    pub help: String,
+}
+
+/// An element of `/v1/secrets`: the secrets of one daemon. The local daemon comes first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct SecretHolder {
+    /// Name of the member, or else `watcher at ADDRESS`. A local watcher is just `watcher`.
+    pub daemon: String,
+    /// Its secrets, starting with the one that it sends with; empty if it didn't answer. A number is a position in the
+    /// local daemon's `secret`, from 1. Higher numbers stand for secrets that the local daemon doesn't have.
+    pub secrets: Vec<usize>,
+}
+
 /// Response of `/v1/topologies`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
@@ -191,8 +214,8 @@ pub struct DiscoveryErrors {
 
 /// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
 ///
-/// The changes take precedence over the configuration. They outlast a reload and a restart of the daemon, and
-/// end when the node leaves or starts again.
+/// The changes take precedence over the configuration. They survive a reload and a restart of the daemon, and
+/// end when the machine reboots. A drain also ends when the application restarts. A hold ends only when it is cancelled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -201,6 +224,10 @@ pub struct NodeUpdate {
     /// Whether the node is draining. Other nodes show it as `leaving`, and its connections stay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draining: Option<bool>,
+    /// Drains the node until `draining` is set to false, for this reason. All daemons show it as the attribute
+    /// `maintenance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<String>,
     /// Attributes to set. Null removes an attribute, and other attributes stay.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, Option<String>>,
@@ -222,6 +249,12 @@ impl NodeUpdate {
     #[must_use]
     pub fn draining(is_draining: bool) -> Self {
         Self { draining: Some(is_draining), ..Self::default() }
+    }
+
+    /// Returns the update that drains the node until the drain is cancelled.
+    #[must_use]
+    pub fn hold(reason: &str) -> Self {
+        Self { hold: Some(reason.to_owned()), ..Self::default() }
     }
 
     /// Returns the update that sets attributes. `None` removes an attribute.

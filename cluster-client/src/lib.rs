@@ -29,7 +29,7 @@ pub use self::{
     json::{
         Daemon, DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members,
         NodeUpdate, Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload,
-        Resync, ResyncKind, Target, Topologies, Topology, UpdatedNode,
+        RestartRisk, Resync, ResyncKind, SecretHolder, Target, Topologies, Topology, UpdatedNode,
     },
     update::{Message, Update},
     url::encode,

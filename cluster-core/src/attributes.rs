@@ -4,6 +4,15 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use crate::node::{Entries, push_text};
 
+/// Attribute with the name of the service that a member is an instance of.
+pub const SERVICE_ATTRIBUTE: &str = "service";
+/// Attribute with an instance's tags, separated by commas.
+pub const TAGS_ATTRIBUTE: &str = "tags";
+/// Attribute with the roles whose checks an instance passes, separated by commas. Its daemon sets it.
+pub const ROLES_ATTRIBUTE: &str = "roles";
+/// Attribute with the reason for a drain that only an operator can end. The node's daemon sets it.
+pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
+
 /// Attributes of a member, sorted by key.
 ///
 /// All attributes are in one allocation, which members and events with the same attributes share. This saves
@@ -29,6 +38,17 @@ impl Attributes {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
+    }
+
+    /// Returns the items of an attribute that is a comma-separated list, such as [`TAGS_ATTRIBUTE`].
+    pub fn list(&self, key: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim)
+    }
+
+    /// Whether such a list has an item. As in DNS, case doesn't matter.
+    #[must_use]
+    pub fn lists(&self, key: &str, item: &str) -> bool {
+        self.list(key).any(|other| other.eq_ignore_ascii_case(item))
     }
 
     /// Whether there are no attributes.

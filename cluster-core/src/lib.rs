@@ -6,14 +6,17 @@
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.
 //! - [`EventLog`] stores the events. A subscriber that was interrupted continues at its cursor.
+//! - [`Selected`] has the endpoints of a service: the instances that should receive its requests.
 //!
-//! The last two need the default feature `membership`, which plugins leave out.
+//! The last three need the default feature `membership`, which plugins leave out.
 
 #![cfg_attr(
     not(feature = "membership"),
     allow(dead_code, unreachable_pub, unused_imports, reason = "only the membership uses some parts")
 )]
 
+#[cfg(feature = "membership")]
+mod address;
 mod allow;
 mod attributes;
 mod backoff;
@@ -23,6 +26,8 @@ mod connections;
 mod cursor;
 #[cfg(feature = "membership")]
 mod discovery;
+#[cfg(feature = "membership")]
+mod endpoints;
 #[cfg(feature = "membership")]
 mod event;
 #[cfg(feature = "membership")]
@@ -46,6 +51,8 @@ mod observation;
 mod obstacle;
 #[cfg(feature = "membership")]
 mod queue;
+#[cfg(feature = "membership")]
+mod reach;
 mod reason;
 #[cfg(feature = "membership")]
 mod snapshot;
@@ -54,13 +61,33 @@ mod status;
 #[cfg(feature = "membership")]
 mod suspicion;
 mod time;
+#[cfg(feature = "membership")]
+mod unknown;
 mod view;
 
 #[cfg(feature = "serde")]
 pub use self::json::{Rfc3339, Rfc3339Option};
+#[cfg(feature = "membership")]
+pub use self::{
+    address::{host_and_port, is_loopback_host, with_port},
+    cursor::{Cursor, CursorError, Epoch},
+    endpoints::{Instances, Selected},
+    event::{Event, EventKind},
+    explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
+    log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
+    member::{ConnectionState, Member, MemberState, MemberTopology, Origins, SavedDrain, SavedEvidence},
+    membership::Membership,
+    observation::{Liveness, Observation},
+    obstacle::Obstacle,
+    reach::Reach,
+    snapshot::Snapshot,
+    status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
+    suspicion::{PortState, Suspicion, Witness},
+    unknown::{Scope, Unknown},
+};
 pub use self::{
     allow::{Allow, NetworkError},
-    attributes::Attributes,
+    attributes::{Attributes, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
     backoff::Backoff,
     health::Health,
     name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},
@@ -71,18 +98,4 @@ pub use self::{
     reason::{Reason, ReasonCode},
     time::Now,
     view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
-};
-#[cfg(feature = "membership")]
-pub use self::{
-    cursor::{Cursor, CursorError, Epoch},
-    event::{Event, EventKind},
-    explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
-    log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
-    member::{ConnectionState, Member, MemberState, MemberTopology, Origins, SavedEvidence},
-    membership::Membership,
-    observation::{Liveness, Observation},
-    obstacle::Obstacle,
-    snapshot::Snapshot,
-    status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
-    suspicion::{PortState, Suspicion, Witness},
 };

@@ -1,9 +1,15 @@
 //! Members of the cluster.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+    sync::Arc,
+    time::SystemTime,
+};
 
 use crate::{
-    attributes::Attributes,
+    attributes::{Attributes, SERVICE_ATTRIBUTE},
     name::{NodeName, TopologyName, names},
     node::Readiness,
     observation::Liveness,
@@ -27,8 +33,8 @@ pub struct Member {
     pub incarnation: Option<u64>,
     /// Addresses in the order of preference: `ip:port`, `host:port`, or a host without a port.
     pub addresses: Arc<[String]>,
-    /// Attributes from all topologies. For a key that several have, the first topology by name takes
-    /// precedence.
+    /// Attributes from the node itself and from all topologies. For a key that several have, the node takes precedence,
+    /// and then the first topology by name.
     pub attributes: Attributes,
     /// Topologies that report the node.
     pub topologies: Arc<[MemberTopology]>,
@@ -68,16 +74,26 @@ pub struct SavedEvidence {
     /// Keys of the attributes of the local node that were set or removed at run time.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub runtime_attributes: Arc<[String]>,
-    /// Present if the local application has ended while it drained or had such attributes. It has the keys of
-    /// the attributes that the next start drops.
+    /// What the daemon needs to notice a restart of the draining local application.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
-    pub ended: Option<Arc<[String]>>,
+    pub drain: Option<Arc<SavedDrain>>,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub unreachable_hosts: Arc<[IpAddr]>,
     /// Present if the addresses and attributes have several origins.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub origins: Option<Arc<Origins>>,
+}
+
+/// Identifies the start of the application that a drain belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct SavedDrain {
+    /// Inode numbers of the sockets that listen at the application's port.
+    pub sockets: BTreeSet<u64>,
+    /// Whether the application has ended since, so that its next start ends the drain.
+    pub has_ended: bool,
 }
 
 /// The parts of a member that come from the lists of its topologies, and those that come from the node itself.
@@ -93,7 +109,7 @@ pub struct Origins {
     pub heartbeat_addresses: BTreeMap<TopologyName, Vec<String>>,
     /// Addresses that the node announces.
     pub own_addresses: Vec<String>,
-    /// Keys of the attributes that no list has.
+    /// Keys of the attributes that the node announces.
     pub own_attributes: Vec<String>,
 }
 
@@ -173,6 +189,13 @@ impl Member {
     /// Returns the addresses. A member without any has the host in its name.
     pub fn addresses_or_host(&self) -> impl Iterator<Item = &str> {
         self.addresses.iter().map(String::as_str).chain(self.addresses.is_empty().then(|| self.name.host()))
+    }
+
+    /// Whether both members have the same attribute `service`, or both have none.
+    #[must_use]
+    pub fn has_same_service(&self, other: &Self) -> bool {
+        let service = |member: &Self| member.attributes.get(SERVICE_ATTRIBUTE).map(str::to_ascii_lowercase);
+        service(self) == service(other)
     }
 
     /// Whether a topology of the member has a connector.

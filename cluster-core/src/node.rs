@@ -303,7 +303,7 @@ impl Node {
     }
 
     /// Returns the last value of a key.
-    fn entry(&self, wanted: &str) -> Option<&str> {
+    pub(crate) fn entry(&self, wanted: &str) -> Option<&str> {
         Some(self.entries().filter(|(key, _)| *key == wanted).last()?.1)
     }
 

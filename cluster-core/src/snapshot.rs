@@ -1,13 +1,15 @@
 //! Snapshot: the members and the topologies at one revision.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 
 use crate::{
+    attributes::SERVICE_ATTRIBUTE,
     event::{Event, EventKind},
     member::Member,
     name::{NodeName, TopologyName},
+    reach::Reach,
     status::TopologyStatus,
 };
 
@@ -29,12 +31,11 @@ pub struct Snapshot {
     /// their death is noticed late. A change of this set causes no event.
     pub unwatched: OrdSet<NodeName>,
     /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
-    /// cut off, so the state `down` of the others may be false. A last survivor looks the same.
+    /// cut off, so the state `down` of the others may be false. A last survivor looks the same. Members on the daemon's
+    /// own machine count only if none on another machine is lost.
     pub is_isolated: bool,
-    /// Start of the last isolation. It stays when the isolation ends. Events do not contain it.
-    pub isolated_at: Option<SystemTime>,
-    /// Members that answer again, and are `down` only because of flap damping. A change of this set causes no event.
-    pub recovering: OrdSet<NodeName>,
+    /// What [`Selected`](crate::Selected) needs beyond the members. A change of it causes no event.
+    pub reach: Arc<Reach>,
 }
 
 impl Snapshot {
@@ -46,6 +47,19 @@ impl Snapshot {
     /// Returns the members that are up and not [`unconfirmed`](Self::unconfirmed).
     pub fn confirmed_up(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.up().filter(|member| !self.unconfirmed.contains(&member.name))
+    }
+
+    /// Returns the names of all services with members, in lower case.
+    #[must_use]
+    pub fn services(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for member in self.members.values() {
+            match member.attributes.get(SERVICE_ATTRIBUTE) {
+                Some(name) => names.extend([name]),
+                None => names.extend(member.topologies.iter().map(|topology| topology.name.as_str())),
+            }
+        }
+        names.into_iter().map(str::to_ascii_lowercase).collect()
     }
 
     /// Returns whether the nodes of all topologies are known. After a start without saved state, members are

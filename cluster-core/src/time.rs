@@ -21,6 +21,11 @@ impl Now {
         Self { instant: self.instant + wait, wall: self.wall + wait }
     }
 
+    /// Converts a saved time of the wall clock to an instant. A time in the future counts as now.
+    pub(crate) fn instant_at(self, at: SystemTime) -> Instant {
+        self.instant.checked_sub(self.wall.duration_since(at).unwrap_or_default()).unwrap_or(self.instant)
+    }
+
     /// Converts an instant to a time of the wall clock.
     pub(crate) fn wall_at(self, at: Instant) -> SystemTime {
         match at.checked_duration_since(self.instant) {

@@ -222,6 +222,17 @@ impl Sessions {
         }
     }
 
+    /// Returns a short hash of each secret, with which two daemons can compare theirs. Like a recorded handshake, it
+    /// allows a weak secret to be guessed offline, so it must only be sent inside a session.
+    #[must_use]
+    pub fn fingerprints(&self) -> Vec<u32> {
+        let hashes = self
+            .keys
+            .iter()
+            .map(|key| Sha256::new().chain_update("fingerprint").chain_update(key).finalize());
+        hashes.filter_map(|hash| Some(u32::from_le_bytes(*hash.first_chunk()?))).collect()
+    }
+
     /// Sends a message to the daemon that receives at an address. Without a session, the message waits for a
     /// handshake. Each further message repeats that handshake, so it needs no timer.
     pub fn send(&mut self, to: Endpoint, message: &[u8], now: Instant) {

@@ -16,7 +16,7 @@ use crate::{
     options::Options,
     output::Output,
     peer::Peer,
-    peers::Peers,
+    peers::{Peers, WITNESSES},
     ping_number::PingClock,
     probe::{Probe, Purpose, ROUNDS},
     route::{Location, Search},
@@ -52,7 +52,7 @@ pub struct Detector {
     local: Description,
     version: u64,
     pub(crate) peers: Peers,
-    subscribers: Subscribers,
+    pub(crate) subscribers: Subscribers,
     /// Peers that are pinged in each interval.
     observed: BTreeSet<NodeId>,
     /// Number of intervals since the last ping of the own observer.
@@ -302,6 +302,25 @@ impl Detector {
         self.probes.remove(&id);
         self.budget.remove(id);
         self.finish(now);
+    }
+
+    /// Tells all other daemons that an operator has removed a dead member.
+    pub fn announce_forget(&mut self, name: &NodeName) {
+        self.send_forget(name, &Vec::from_iter(self.peers.alive().iter().copied()));
+    }
+
+    /// Passes that news on to the watchers and to a few members, which makes up for lost datagrams and unequal lists. It
+    /// dies out because each daemon removes the member only once.
+    pub fn relay_forget(&mut self, name: &NodeName) {
+        let mut members = self.peers.witnesses(|_| false, &mut self.random);
+        members.truncate(WITNESSES);
+        self.send_forget(name, &members);
+    }
+
+    fn send_forget(&mut self, name: &NodeName, members: &[NodeId]) {
+        let mut destinations = self.peers.endpoints(members, self.transports());
+        destinations.extend(self.subscribers.endpoints());
+        self.send(destinations, Body::Forget(NodeId::of(name)));
     }
 
     /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]

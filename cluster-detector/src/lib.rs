@@ -68,6 +68,7 @@ mod peers;
 mod ping_number;
 mod probe;
 mod route;
+mod secret_survey;
 mod subscribers;
 
 pub use self::{
@@ -79,4 +80,5 @@ pub use self::{
     output::{Output, SuspicionEvent},
     path_test::{PathTest, Paths},
     route::{Location, PORTS},
+    secret_survey::SecretSurvey,
 };

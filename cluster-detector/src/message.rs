@@ -164,6 +164,18 @@ pub(crate) struct Members {
     pub(crate) members: Vec<(String, SocketAddr)>,
 }
 
+/// Reply to a [`Body::SecretsRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Secrets {
+    /// See [`Sessions::fingerprints`](cluster_datagram::Sessions::fingerprints).
+    #[n(0)]
+    pub(crate) fingerprints: Vec<u32>,
+    /// Daemons that watch the sender without being its members. The receiver has no other way to find them.
+    #[n(1)]
+    pub(crate) watchers: Vec<SocketAddr>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) enum Body {
@@ -209,6 +221,13 @@ pub(crate) enum Body {
     MembersRequest(#[n(0)] MembersRequest),
     #[n(14)]
     Members(#[n(0)] Members),
+    /// An operator has removed this dead node.
+    #[n(15)]
+    Forget(#[n(0)] NodeId),
+    #[n(16)]
+    SecretsRequest,
+    #[n(17)]
+    Secrets(#[n(0)] Secrets),
 }
 
 /// Request for an [`Ack`]. Unless it comes from a witness, it subscribes its sender to news.

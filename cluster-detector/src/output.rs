@@ -18,6 +18,10 @@ pub enum Output {
     Connect(NodeId, SocketAddr),
     /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
     Observed(NodeName, Observation),
+    /// An operator has removed this dead member at another daemon. Pass it to
+    /// [`Membership::forget`](cluster_core::Membership::forget), and if that removes it, call
+    /// [`Detector::relay_forget`](crate::Detector::relay_forget).
+    Forget(NodeName),
     /// Log and count this. It changes no member.
     Suspicion(NodeName, SuspicionEvent, Suspicion),
 }

@@ -54,6 +54,8 @@ pub(crate) struct Peer {
     pub(crate) is_listed: bool,
     /// The peer's topologies that our pings ask to join, while it is a candidate.
     pub(crate) joins: Vec<String>,
+    /// Until when the peer is forgotten as soon as it is found dead, because an operator has removed it elsewhere.
+    pub(crate) forget_until: Option<Instant>,
     /// See [`Description::topologies`].
     topologies: Option<Vec<TopologyTag>>,
     /// `None` until the first probe has ended.
@@ -108,6 +110,7 @@ impl Peer {
             is_expected: false,
             is_listed: false,
             joins: Vec::new(),
+            forget_until: None,
             topologies: None,
             liveness: None,
             version: 0,

@@ -46,6 +46,7 @@ mod status;
 pub use cluster_client::{
     Endpoint, Endpoints, Forgotten, Hook, NodeUpdate, Preview, ServiceQuery, Topology, UpdatedNode,
 };
+pub use cluster_core::Unknown;
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{PluginRegistry, connectors};
@@ -56,7 +57,7 @@ pub use dns::fuzz::query as fuzz_dns_query;
 pub use hooks::HookChanges;
 pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
-pub use status::{Counters, NotReady, PluginUse, Ready, Unknown};
+pub use status::{Counters, NotReady, PluginUse, Ready};
 
 /// Pages of the guide whose Rust examples are compiled and run as tests.
 #[cfg(doctest)]

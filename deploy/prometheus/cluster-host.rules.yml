@@ -105,7 +105,9 @@ groups:
             minutes by default). If the nodes exist, repair the source before that.
 
       - alert: ClusterLocalNodeDown
-        expr: cluster_local_node_up{job="cluster-host"} == 0
+        expr: >-
+          cluster_local_node_up{job="cluster-host"} == 0
+          unless on (instance) cluster_local_node_held{job="cluster-host"} == 1
         for: 5m
         labels:
           severity: critical
@@ -116,7 +118,9 @@ groups:
             cluster-host topologies prints the reason.
 
       - alert: ClusterHostNotReady
-        expr: cluster_ready{job="cluster-host"} == 0
+        expr: >-
+          cluster_ready{job="cluster-host"} == 0
+          unless on (instance) cluster_local_node_held{job="cluster-host"} == 1
         for: 10m
         labels:
           severity: warning
@@ -158,17 +162,30 @@ groups:
             cluster-host runs with the previous configuration, and cannot restart with the current one. cluster-host check
             --config FILE prints all errors with their lines.
 
-      - alert: ClusterDatagramsRejected
-        expr: >-
-          rate(cluster_gossip_datagrams_total{job="cluster-host",result=~"unreadable|namesake|not_allowed"}[5m])
-          > 0.05
+      - alert: ClusterRestartAtRisk
+        expr: cluster_restart_at_risk{job="cluster-host"} == 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} drops gossip datagrams ({{ $labels.result }}, topology {{ $labels.topology }})"
+          summary: "A restart of cluster-host at {{ $labels.instance }} would not give back the same cluster"
           description: >-
-            unreadable: another node has another secret, or only one side has one, or another program sends to this port.
+            The cluster works now, but the next upgrade or reboot may cause an outage. cluster-host doctor prints the
+            reason and the fix.
+
+      - alert: ClusterDatagramsRejected
+        expr: >-
+          sum by (instance, result) (
+          rate(cluster_gossip_datagrams_total{job="cluster-host",result=~"unreadable|namesake|not_allowed"}[5m])
+          or rate(cluster_failure_detector_datagrams_total{job="cluster-host",result="unreadable"}[5m])
+          ) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} drops datagrams ({{ $labels.result }})"
+          description: >-
+            unreadable: another daemon has another secret or cluster name, or another program sends to this port.
             namesake: two nodes have the same name. not_allowed: the node's address is outside of allow. To find these
             nodes, run cluster-host doctor on this machine.
 

@@ -9,9 +9,12 @@ use super::{
     cause::Cause,
     decision::{Decision, decide},
     evidence::{Claim, Evidence, ProbeStatus},
+    overview::Standing,
     record::Record,
 };
 use crate::{
+    address::{host_and_port, is_loopback_host},
+    attributes::ROLES_ATTRIBUTE,
     connections::{ConnectorId, Demand, Recovery, Wanted},
     discovery::Status,
     event::{Event, EventKind},
@@ -58,6 +61,9 @@ impl Membership {
         for (name, topology) in &mut self.topologies {
             topology.handle_observation(node, &observation, topologies.contains(name), now);
         }
+        if observation.liveness() == Liveness::Alive {
+            set(&mut self.overview.reach.contested, node, false);
+        }
         let is_loss = observation.liveness() == Liveness::Unreachable;
         let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
         self.update_with(Change { node, cause: &cause, now }, Recovery::None, Some(observation));
@@ -83,7 +89,7 @@ impl Membership {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
         let lost = Vec::from_iter(self.records.iter_mut().filter(|(_, record)| record.is_lost_since(since)));
         let Some(((first, _), others)) = lost.split_first() else { return };
-        let is_isolated = self.overview.isolation.is_isolated();
+        let is_isolated = self.overview.is_isolated;
         if !others.iter().any(|(name, _)| is_isolated || name.host() != first.host()) {
             return;
         }
@@ -114,6 +120,7 @@ impl Membership {
         self.releases.reschedule(name, record.poll_timeout(), None);
         let is_watched = self.watches(name);
         if !is_watched {
+            set(&mut self.overview.reach.contested, name, false);
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
         if let Some(Observation::Dead { liveness: Liveness::Unreachable | Liveness::Frozen, .. }) =
@@ -207,19 +214,16 @@ impl Membership {
         let known = evidence.as_ref().zip(decision.as_ref());
         let depends_on_heartbeats = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
         let is_only_saved = self.records.get(node).is_some_and(Record::is_only_saved);
-        let is_unconfirmed =
-            known.is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up));
+        let is_unconfirmed = known
+            .is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up))
+            || (self.local_state.is_unconfirmed && self.local_name() == Some(node));
         let is_unwatched = known.is_some_and(|(it, decision)| {
             matches!(it.probe, ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart)
                 && decision.state == MemberState::Up
         });
-        let is_recovering = evidence.as_ref().is_some_and(is_recovering);
-        set(&mut self.overview.recovering, node, is_recovering);
         set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
-        let has_expired = cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired);
-        self.overview.isolation.set(node, decision.as_ref().and_then(|it| it.contact), has_expired, now.wall);
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
         let mut is_removed = false;
         for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {
@@ -227,14 +231,61 @@ impl Membership {
             is_removed |=
                 topology.is_running() && decided.removed_at.is_some_and(|at| at.instant <= now.instant);
         }
+        let contact = decision.as_ref().and_then(|decision| decision.contact);
+        let outage = decision.as_ref().and_then(|decision| decision.outage);
         let member = match &self.local {
             Some(local) if local.name() == node => Some(self.local_member(local, now.wall)),
             _ => decision.map(|decision| self.member(node, decision, now.wall)),
         };
+        let standing = Standing {
+            contact,
+            outage,
+            is_nearby: member.as_ref().is_some_and(|member| self.is_nearby(member)),
+            has_expired: cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired),
+        };
+        self.overview.set(node, standing, now.instant);
+        match &member {
+            Some(member) if member.is_up() => self.contest_roles(member),
+            Some(_) => {}
+            None => set(&mut self.overview.reach.contested, node, false),
+        }
+
         // The removal follows in the same step, so an update would be out of date immediately.
         let old = self.members.get(node);
         if !(is_removed && old.zip(member.as_ref()).is_some_and(|(old, new)| old.is_up() == new.is_up())) {
             self.emit_changes(member, Change { node, cause, now });
+        }
+    }
+
+    /// Whether a member runs on the daemon's own machine, judging by its name and its first address.
+    fn is_nearby(&self, member: &Member) -> bool {
+        let host = member.name.host();
+        let address = member.addresses.first().map(|address| host_and_port(address).0);
+        // A node on another machine may announce a loopback address by mistake, so only the name counts for that.
+        is_loopback_host(host)
+            || self.local_hosts.contains(host)
+            || address.is_some_and(|address| self.local_hosts.contains(address))
+    }
+
+    /// If a member claims a new role, the others that have this role must confirm it.
+    ///
+    /// A member stays `up` for a few seconds while its daemon restarts, and can't withdraw a role in that time. One whose
+    /// daemon runs answers at once, so a role that several instances share is not affected.
+    fn contest_roles(&mut self, claimant: &Member) {
+        let old = self.members.get(&claimant.name).filter(|old| old.is_up());
+        for role in claimant.attributes.list(ROLES_ATTRIBUTE) {
+            if old.is_some_and(|old| old.attributes.lists(ROLES_ATTRIBUTE, role)) {
+                continue;
+            }
+            for (name, holder) in &self.members {
+                let is_rival = *name != claimant.name
+                    && holder.attributes.lists(ROLES_ATTRIBUTE, role)
+                    && holder.has_same_service(claimant)
+                    && self.records.get(name).is_some_and(|record| record.probe().answers());
+                if is_rival && self.overview.reach.contested.insert(name.clone()).is_none() {
+                    self.confirmations.push(name.clone());
+                }
+            }
         }
     }
 
@@ -301,17 +352,10 @@ impl Membership {
             status: None,
             reason: cause.reason.clone().or_else(own_reason),
             member,
-            is_isolated: self.overview.isolation.is_isolated(),
+            is_isolated: self.overview.is_isolated,
             at: now.wall,
         });
     }
-}
-
-/// Whether a member would be up without flap damping.
-fn is_recovering(evidence: &Evidence<'_>) -> bool {
-    evidence.probe == ProbeStatus::Alive { is_damped: true }
-        && decide(&Evidence { probe: ProbeStatus::Alive { is_damped: false }, ..evidence.clone() }).state
-            == MemberState::Up
 }
 
 /// Whether the record gives a reason to expect that an attempt to connect fails.

@@ -3,13 +3,14 @@
 //! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them live. The node
 //! decides whether it serves.
 
-use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Source};
+use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source};
 use crate::{
     connections::{Reachability, Wanted},
     discovery::{Absence, FORGET_AFTER, Status},
     member::MemberState,
     node::Readiness,
     observation::Liveness,
+    reach::OutageKind,
     reason::{Reason, ReasonCode},
     time::Now,
 };
@@ -25,6 +26,8 @@ pub(super) struct Decision {
     /// Whether the member is up only because it was up before, and its evidence is still awaited.
     pub(super) is_unconfirmed: bool,
     pub(super) contact: Option<Contact>,
+    /// Present if only a lack of contact keeps the member from being up.
+    pub(super) outage: Option<OutageKind>,
     /// One entry for each source of the evidence.
     pub(super) sources: Vec<SourceDecision>,
 }
@@ -67,7 +70,57 @@ pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
     let (state, reason) = state(evidence, death, of_sources);
     let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
     let contact = contact(evidence, death);
-    Decision { state, reason, death, is_unconfirmed, contact, sources }
+    let outage = match state {
+        MemberState::Up | MemberState::Leaving => None,
+        _ if is_withdrawn(evidence) => None,
+        MemberState::Discovered if reason.is_none() => Some(OutageKind::Awaited),
+        _ => outage(evidence, death, &sources),
+    };
+    Decision { state, reason, death, is_unconfirmed, contact, outage, sources }
+}
+
+/// Whether the last word of the node or of its sources is that it doesn't serve. No network fault explains that.
+fn is_withdrawn(evidence: &Evidence<'_>) -> bool {
+    // With a connector, the connection decides whether a node that is not ready counts as up.
+    let serves = |service: Service<'_>, source: &Source<'_>| {
+        service.failure.is_none()
+            && (service.readiness == Readiness::Ready
+                || (service.readiness == Readiness::NotReady && source.connection.is_some()))
+    };
+    !evidence.sources.iter().any(|it| serves(it.service, it) && serves(evidence.description, it))
+}
+
+/// Returns how the daemon has lost a member that is not up.
+fn outage(
+    evidence: &Evidence<'_>,
+    death: Option<Liveness>,
+    sources: &[SourceDecision],
+) -> Option<OutageKind> {
+    let is_up_without_damping = || {
+        let undamped = Evidence { probe: ProbeStatus::Alive { is_damped: false }, ..evidence.clone() };
+        state(&undamped, None, None).0 == MemberState::Up
+    };
+    let has_lost_connection =
+        evidence.sources.iter().any(|source| source.connection.is_some_and(|it| it.reason.is_some()));
+    match (death, evidence.probe) {
+        (Some(_), ProbeStatus::Alive { .. }) if is_up_without_damping() => Some(OutageKind::Recovering),
+        (Some(Liveness::Stopped), _) => Some(OutageKind::Stopped),
+        (Some(_), _) => Some(OutageKind::Unreachable),
+        _ if has_lost_connection => Some(OutageKind::Unreachable),
+        // The member may have left while the daemon didn't run.
+        (_, ProbeStatus::UnansweredSinceRestart) => Some(OutageKind::Stopped),
+        _ if sources.iter().any(|source| source.is_silent) => Some(OutageKind::Silent),
+        (_, ProbeStatus::Unanswered) => Some(OutageKind::Stopped),
+        _ => None,
+    }
+}
+
+/// Returns the reason for a drain, with the operator's own words if there are any.
+pub(super) fn draining(maintenance: Option<&str>) -> Reason {
+    match maintenance {
+        Some(reason) => ReasonCode::Draining.because(format!("it is held for maintenance: {reason}")),
+        None => ReasonCode::Draining.because("it is draining"),
+    }
 }
 
 /// Rule 4. The first line that applies decides.
@@ -98,7 +151,7 @@ fn state(
         _ if is_awaited && previous.0 != MemberState::Up => (previous.0, previous.1.cloned()),
         (_, Some(failure)) => (not_up, Some(ReasonCode::CheckFailed.because(failure))),
         _ if description.readiness == Readiness::Leaving => {
-            (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
+            (MemberState::Leaving, Some(draining(description.maintenance)))
         }
         (Some(death), _) => (not_up, death_reason(*probe, death)),
         _ if has_connector && sources.iter().any(|source| is_connection_up(evidence, source)) => {

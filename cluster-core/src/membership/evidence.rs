@@ -52,6 +52,8 @@ pub(super) struct Service<'a> {
     pub(super) readiness: Readiness,
     /// Why its check fails.
     pub(super) failure: Option<&'a str>,
+    /// Why an operator holds it out of service.
+    pub(super) maintenance: Option<&'a str>,
 }
 
 #[derive(Debug, Clone, Copy)]

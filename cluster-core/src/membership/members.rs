@@ -4,12 +4,13 @@ use std::{sync::Arc, time::SystemTime};
 
 use super::{
     Membership,
-    decision::{Decision, SourceDecision, terminating},
+    decision::{Decision, SourceDecision, draining, terminating},
     evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source},
     origins,
     record::Record,
 };
 use crate::{
+    attributes::MAINTENANCE_ATTRIBUTE,
     connections::{Connection, Reachability},
     discovery::{ReportedNode, Topology},
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
@@ -86,22 +87,24 @@ impl Membership {
     pub(super) fn member(&self, name: &NodeName, decision: Decision, wall: SystemTime) -> Member {
         let (record, old) = (self.records.get(name), self.members.get(name).map(Arc::as_ref));
         let description = record.and_then(Record::description);
+
+        // What the node says about itself takes precedence over any list.
+        let (heartbeats, lists): (Vec<_>, Vec<_>) =
+            self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat());
+        // The addresses in heartbeats have passed their strategy's filters, so they replace those in the answers.
+        let answer = if heartbeats.is_empty() { description } else { None };
+        let reported = heartbeats.iter().chain(&lists).flat_map(|reported| self.addresses(reported));
         let mut addresses: Vec<&str> = Vec::new();
-        let of_sources = self.reports(name).flat_map(|(_, reported)| self.addresses(reported));
-        // A list often has no ports, which only the node knows.
-        let has_heartbeats = self.reports(name).any(|(_, reported)| reported.is_heartbeat());
-        let answer = if has_heartbeats { None } else { description };
-        for address in of_sources.chain(answer.into_iter().flat_map(Node::addresses)) {
+        for address in answer.into_iter().flat_map(Node::addresses).chain(reported) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
-        // For an attribute and for the incarnation, the first topology by name takes precedence.
-        let reported = self.reports(name).map(|(_, reported)| match description {
-            Some(description) if reported.is_heartbeat() => description,
-            _ => reported.node(),
-        });
-        let nodes: Vec<_> = reported.chain(description).collect();
+
+        // A description has replaced the heartbeats, which may be older.
+        let heartbeats = if description.is_some() { &[][..] } else { &heartbeats };
+        let reported = heartbeats.iter().chain(&lists).map(|reported| reported.node());
+        let nodes: Vec<_> = description.into_iter().chain(reported).collect();
         let topologies = self.reports(name).zip(decision.sources);
         let topologies =
             topologies.map(|((it, reported), decided)| self.member_topology(it, reported, decided));
@@ -109,7 +112,7 @@ impl Membership {
             name: name.clone(),
             is_self: false,
             state: decision.state,
-            incarnation: description.into_iter().chain(nodes.iter().copied()).find_map(Node::incarnation),
+            incarnation: nodes.iter().find_map(|node| node.incarnation()),
             addresses: addresses.into_iter().map(str::to_owned).collect(),
             attributes: nodes.iter().rev().flat_map(|node| node.attributes()).collect(),
             topologies: topologies.collect(),
@@ -173,14 +176,11 @@ impl Membership {
         let (state, reason) = match self.absence.clone() {
             // As at the other nodes, the member stays `leaving` when its application ends.
             _ if self.is_terminating() && !has_left => (MemberState::Leaving, Some(terminating())),
-            None if local.is_leaving() => {
-                (MemberState::Leaving, Some(ReasonCode::Draining.because("it is draining")))
-            }
+            None if local.is_leaving() => (MemberState::Leaving, Some(draining(service(local).maintenance))),
             None => (MemberState::Up, None),
             reason if old.is_some_and(Member::has_been_up) => (MemberState::Down, reason),
             reason => (MemberState::Discovered, reason),
         };
-        let runtime_attributes = self.runtime_attributes.clone();
         Member {
             name: local.name().clone(),
             is_self: true,
@@ -192,8 +192,8 @@ impl Membership {
             since: since(old, state, wall),
             reason,
             evidence: SavedEvidence {
-                runtime_attributes,
-                ended: self.ended.clone(),
+                runtime_attributes: self.local_state.runtime_attributes.clone(),
+                drain: self.local_state.drain.clone(),
                 failure: None,
                 ..saved_evidence(Some(local), old, state)
             },
@@ -202,7 +202,9 @@ impl Membership {
 }
 
 fn service(node: &Node) -> Service<'_> {
-    Service { readiness: node.readiness(), failure: node.failure() }
+    let readiness = node.readiness();
+    let maintenance = if readiness == Readiness::Leaving { node.entry(MAINTENANCE_ATTRIBUTE) } else { None };
+    Service { readiness, failure: node.failure(), maintenance }
 }
 
 fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTime {
@@ -210,7 +212,7 @@ fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTi
 }
 
 fn saved_evidence(description: Option<&Node>, old: Option<&Member>, state: MemberState) -> SavedEvidence {
-    let Service { readiness, failure } = description.map(service).unwrap_or_default();
+    let Service { readiness, failure, .. } = description.map(service).unwrap_or_default();
     SavedEvidence {
         readiness,
         failure: failure.map(Into::into),

@@ -34,7 +34,7 @@ mod terminating;
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
@@ -52,10 +52,10 @@ pub use crate::{
 };
 use crate::{
     connections::{ConnectionChange, Connector, Recovery},
-    discovery::{NodeChange, Topology},
+    discovery::{NodeChange, ReportedNode, Topology},
     event::{Event, EventKind},
     health::Health,
-    member::Member,
+    member::{Member, SavedDrain},
     name::{NodeName, TopologyName},
     node::Node,
     queue::Queue,
@@ -84,6 +84,17 @@ pub struct MembershipOptions {
     pub is_isolated: bool,
     /// Seed for the jitter of the back-off. Give each process another one.
     pub seed: u64,
+}
+
+/// What the daemon knows about the local node beyond its description.
+#[derive(Debug, Clone, Default)]
+pub struct LocalState {
+    /// See [`SavedEvidence::runtime_attributes`](crate::SavedEvidence::runtime_attributes).
+    pub runtime_attributes: Arc<[String]>,
+    /// See [`SavedEvidence::drain`](crate::SavedEvidence::drain).
+    pub drain: Option<Arc<SavedDrain>>,
+    /// Whether the node is [unconfirmed](Snapshot::unconfirmed), because its roles haven't been checked since the restart.
+    pub is_unconfirmed: bool,
 }
 
 /// State machine of the membership, without I/O. The module documentation describes how to drive it.
@@ -127,10 +138,9 @@ pub struct Membership {
     was_terminating: bool,
     /// Local member, if it was terminating before a restart or a reload. It counts until the sources have answered.
     saved_terminating: Option<Arc<Member>>,
-    /// See [`SavedEvidence::runtime_attributes`](crate::SavedEvidence::runtime_attributes).
-    runtime_attributes: Arc<[String]>,
-    /// See [`SavedEvidence::ended`](crate::SavedEvidence::ended).
-    ended: Option<Arc<[String]>>,
+    local_state: LocalState,
+    /// See [`Membership::set_local_hosts`].
+    local_hosts: BTreeSet<String>,
     revision: u64,
     random: fastrand::Rng,
     members: OrdMap<NodeName, Arc<Member>>,
@@ -154,14 +164,14 @@ impl Membership {
     #[must_use]
     pub fn new(options: MembershipOptions, now: Now) -> Self {
         let MembershipOptions { local, revision, members, is_isolated, seed } = options;
-        let overview = Overview::restore(is_isolated, members.values().filter(|member| !member.is_self));
+        let overview = Overview::restore(is_isolated, members.values().filter(|member| !member.is_self), now);
         let mut membership = Self {
             local: None,
             absence: None,
             was_terminating: false,
             saved_terminating: None,
-            runtime_attributes: Arc::default(),
-            ended: None,
+            local_state: LocalState::default(),
+            local_hosts: BTreeSet::new(),
             revision,
             random: fastrand::Rng::with_seed(seed),
             members,
@@ -203,11 +213,20 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Sets [`runtime_attributes`](crate::SavedEvidence::runtime_attributes) and
-    /// [`ended`](crate::SavedEvidence::ended) of the local node. Its next change, or that of its presence, saves
-    /// them.
-    pub fn set_runtime_changes(&mut self, attributes: Arc<[String]>, ended: Option<Arc<[String]>>) {
-        (self.runtime_attributes, self.ended) = (attributes, ended);
+    /// Sets the state of the local node. It takes effect with the next change of the node, or of its presence.
+    pub fn set_local_state(&mut self, state: LocalState) {
+        self.local_state = state;
+    }
+
+    /// Sets the host name and the IP addresses of this machine, without loopback addresses. Members at these hosts don't
+    /// show that the network works. Call it before [`Membership::restore`], and whenever they may have changed.
+    pub fn set_local_hosts(&mut self, hosts: BTreeSet<String>, now: Now) {
+        if self.local_hosts != hosts {
+            self.local_hosts = hosts;
+            for name in Vec::from_iter(self.topologies.values().flat_map(Topology::names).cloned()) {
+                self.refresh(&name, &Cause::default(), now);
+            }
+        }
     }
 
     /// Sets whether the local node is up, or why it is not. Without a call, it is up. A reason without a code
@@ -395,12 +414,17 @@ impl Membership {
         result
     }
 
-    /// Removes a node that its strategies do not report any more. Returns the topologies that had the node. A
-    /// topology whose strategy still reports the node keeps it.
+    /// Removes a node that is gone. Returns the topologies that had the node. A list or a registry that still reports the
+    /// node keeps it, because its next answer would bring it back.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
-        let is_unconfirmed =
-            |topology: &Topology| topology.get(node).is_some_and(|node| node.absence().is_some());
-        let topologies = self.topologies.iter_mut().filter(|(_, topology)| is_unconfirmed(topology));
+        let is_dead = self.members.get(node).is_some_and(|member| member.evidence.liveness.is_some())
+            && !self.records.get(node).is_some_and(|record| record.probe().answers());
+        // Heartbeats are rare while the failure detector watches, so the last one outlives its sender by minutes.
+        let is_gone = |reported: &ReportedNode| {
+            reported.absence().is_some()
+                || (is_dead && reported.is_heartbeat() && reported.node().lease().is_none())
+        };
+        let topologies = self.topologies.iter_mut().filter(|(_, it)| it.get(node).is_some_and(is_gone));
         let names: Vec<_> = topologies
             .map(|(name, topology)| {
                 topology.remove(node);
@@ -535,8 +559,8 @@ impl Membership {
         std::mem::take(&mut self.effects)
     }
 
-    /// Returns the members whose flap damping has run out, and removes them. Each may have died since its last answer,
-    /// so it stays down until the next [`Alive`](crate::Observation::Alive). The failure detector has to ping it for that.
+    /// Returns the members that need a new [`Alive`](crate::Observation::Alive), and removes them. The failure detector has
+    /// to ping them for that. Either their flap damping has run out, or another member has claimed one of their roles.
     #[must_use]
     pub fn take_confirmations(&mut self) -> Vec<NodeName> {
         std::mem::take(&mut self.confirmations)
@@ -545,7 +569,7 @@ impl Membership {
     /// Returns the new events, in order and with consecutive revisions, and removes them.
     #[must_use]
     pub fn take_events(&mut self) -> Vec<Event> {
-        if self.overview.isolation.is_isolated() {
+        if self.overview.is_isolated {
             // A subscriber that acts on each event must not remove all members except the last one.
             let last_losses =
                 self.events.iter_mut().rev().take_while(|event| event.kind != EventKind::NodeUp);
@@ -563,9 +587,8 @@ impl Membership {
             topologies: self.statuses.clone(),
             unconfirmed: self.overview.unconfirmed.clone(),
             unwatched: self.overview.unwatched.clone(),
-            is_isolated: self.overview.isolation.is_isolated(),
-            isolated_at: self.overview.isolation.began,
-            recovering: self.overview.recovering.clone(),
+            is_isolated: self.overview.is_isolated,
+            reach: Arc::new(self.overview.reach.clone()),
         }
     }
 

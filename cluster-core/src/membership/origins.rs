@@ -20,9 +20,8 @@ pub(super) fn save<'a>(
 ) -> Option<Arc<Origins>> {
     lists.clone().next()?;
     let addresses = |node: &Node| Vec::from_iter(node.addresses().map(str::to_owned));
-    let is_listed = |key| lists.clone().any(|(_, node)| node.attributes().any(|(other, _)| other == key));
-    let own_keys = description.into_iter().flat_map(Node::attributes).map(|(key, _)| key);
-    let own_attributes = own_keys.filter(|key| !is_listed(*key)).map(str::to_owned).collect();
+    let own_keys = description.into_iter().flat_map(Node::attributes);
+    let own_attributes = own_keys.map(|(key, _)| key.to_owned()).collect();
     let partial = lists.filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
     let origins = Origins {
         listed_addresses: BTreeMap::from_iter(partial.map(|(name, node)| (name.clone(), addresses(node)))),

@@ -1,6 +1,6 @@
-//! Facts about the complete cluster, which follow from the decisions about its members.
+//! Facts about the whole cluster, which follow from the decisions about its members.
 
-use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use imbl::OrdSet;
 
@@ -8,6 +8,8 @@ use super::decision::Contact;
 use crate::{
     member::{Member, MemberState},
     name::NodeName,
+    reach::{Outage, OutageKind, Reach},
+    time::Now,
 };
 
 #[derive(Debug, Default)]
@@ -16,67 +18,106 @@ pub(super) struct Overview {
     pub(super) unconfirmed: OrdSet<NodeName>,
     /// See [`Snapshot::unwatched`](crate::Snapshot::unwatched).
     pub(super) unwatched: OrdSet<NodeName>,
-    /// See [`Snapshot::recovering`](crate::Snapshot::recovering).
-    pub(super) recovering: OrdSet<NodeName>,
     /// Members that only their heartbeats can show as dead.
     pub(super) needing_heartbeats: OrdSet<NodeName>,
-    pub(super) isolation: Isolation,
+    /// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
+    pub(super) is_isolated: bool,
+    pub(super) reach: Reach,
+    /// Members on other machines.
+    remote: Contacts,
+    /// Members on this machine.
+    nearby: Contacts,
 }
 
-/// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
 #[derive(Debug, Default)]
-pub(super) struct Isolation {
+struct Contacts {
     reached: BTreeSet<NodeName>,
     lost: BTreeSet<NodeName>,
-    is_isolated: bool,
-    /// Start of the last isolation.
-    pub(super) began: Option<SystemTime>,
+}
+
+/// What the decision about one member means for the daemon's reach.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Standing {
+    pub(super) contact: Option<Contact>,
+    pub(super) outage: Option<OutageKind>,
+    pub(super) is_nearby: bool,
+    /// Whether the member was removed only because it had been lost for too long.
+    pub(super) has_expired: bool,
 }
 
 impl Overview {
     /// Continues after a restart of the daemon. A member that is still lost then does not begin an isolation.
-    pub(super) fn restore<'a>(is_isolated: bool, members: impl Iterator<Item = &'a Arc<Member>>) -> Self {
-        let members = Vec::from_iter(members);
-        let down = members.iter().filter(|member| is_isolated && member.state == MemberState::Down);
-        let began = down.map(|member| member.since).max();
-        let lost = members.iter().map(|member| member.name.clone()).collect();
-        Self {
-            isolation: Isolation { reached: BTreeSet::new(), lost, is_isolated, began },
-            ..Self::default()
+    ///
+    /// This is the only place where the wall clock affects endpoints, because nothing else spans a restart.
+    pub(super) fn restore<'a>(
+        is_isolated: bool,
+        members: impl Iterator<Item = &'a Arc<Member>>,
+        now: Now,
+    ) -> Self {
+        let mut overview = Self { is_isolated, ..Self::default() };
+        for member in members {
+            overview.remote.lost.insert(member.name.clone());
+            if member.state == MemberState::Down {
+                // Only the time matters. The first decision about the member replaces the rest.
+                let since = now.instant_at(member.since);
+                let outage = Outage { kind: OutageKind::Stopped, since, is_nearby: false };
+                overview.reach.outages.insert(member.name.clone(), outage);
+            }
         }
+
+        let last_loss = overview.reach.outages.values().map(|outage| outage.since).max();
+        overview.reach.cut_off_at = if is_isolated { last_loss } else { Some(now.instant) };
+        overview
+    }
+
+    /// Takes in the decision about a member.
+    pub(super) fn set(&mut self, name: &NodeName, standing: Standing, now: Instant) {
+        let Standing { contact, outage, is_nearby, has_expired } = standing;
+        let previous = self.reach.outages.get(name).copied();
+        let since = previous.map_or(now, |outage| outage.since);
+        match outage.map(|kind| Outage { kind, since, is_nearby }) {
+            // Snapshots share the map until it is written to.
+            outage if outage == previous => None,
+            Some(outage) => self.reach.outages.insert(name.clone(), outage),
+            None => self.reach.outages.remove(name),
+        };
+
+        let had_contact = self.has_contact();
+        let was_lost = self.remote.lost.contains(name) || self.nearby.lost.contains(name);
+        self.remote.set(name, if is_nearby { None } else { contact });
+        self.nearby.set(name, if is_nearby { contact } else { None });
+        self.reach.reaches_remote = !self.remote.reached.is_empty();
+        self.reach.reaches_nearby = !self.nearby.reached.is_empty();
+        match (had_contact, self.has_contact()) {
+            (false, true) => self.reach.connected_at = Some(now),
+            (true, false) => self.reach.cut_off_at = Some(now),
+            _ => {}
+        }
+
+        let is_none_lost = self.remote.lost.is_empty() && self.nearby.lost.is_empty();
+        self.is_isolated = match contact {
+            _ if self.has_contact() => false,
+            Some(Contact::Lost) if !was_lost => true,
+            // The last lost member has left after all, or an operator has removed it.
+            None if was_lost && is_none_lost && !has_expired => false,
+            _ => self.is_isolated,
+        };
+    }
+
+    /// Only another machine shows that the network works. Without one, the cluster doesn't need the network.
+    fn has_contact(&self) -> bool {
+        self.reach.reaches_remote || (self.reach.reaches_nearby && self.remote.lost.is_empty())
     }
 }
 
-impl Isolation {
-    pub(super) fn is_isolated(&self) -> bool {
-        self.is_isolated
-    }
-
-    /// Sets the contact to a member. A member that `has_expired` was removed only because it was lost.
-    pub(super) fn set(
-        &mut self,
-        name: &NodeName,
-        contact: Option<Contact>,
-        has_expired: bool,
-        now: SystemTime,
-    ) {
-        let (was_reached, was_lost) = (self.reached.contains(name), self.lost.contains(name));
-        for (set, kind) in [(&mut self.reached, Contact::Reached), (&mut self.lost, Contact::Lost)] {
+impl Contacts {
+    fn set(&mut self, name: &NodeName, contact: Option<Contact>) {
+        for (names, kind) in [(&mut self.reached, Contact::Reached), (&mut self.lost, Contact::Lost)] {
             if contact != Some(kind) {
-                set.remove(name);
-            } else if !set.contains(name) {
-                set.insert(name.clone());
+                names.remove(name);
+            } else if !names.contains(name) {
+                names.insert(name.clone());
             }
-        }
-        let was_isolated = self.is_isolated;
-        self.is_isolated = match contact {
-            _ if !self.reached.is_empty() => false,
-            Some(Contact::Lost) if !was_lost => true,
-            None if was_reached || (was_lost && self.lost.is_empty() && !has_expired) => false,
-            _ => self.is_isolated,
-        };
-        if self.is_isolated && !was_isolated {
-            self.began = Some(now);
         }
     }
 }

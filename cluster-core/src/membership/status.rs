@@ -52,7 +52,7 @@ impl Membership {
             topology: Some(name.clone()),
             status: self.statuses.get(name).cloned(),
             reason,
-            is_isolated: self.overview.isolation.is_isolated(),
+            is_isolated: self.overview.is_isolated,
             at: now.wall,
         });
     }

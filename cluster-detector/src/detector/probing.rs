@@ -110,6 +110,16 @@ impl Detector {
         let change = self.peers.update(id, |peer| peer.declare(result, now).then(|| peer.name.clone()));
         if let Some(name) = change.flatten() {
             self.report(name, result);
+            self.forget_if_dead(id, now);
+        }
+    }
+
+    /// Carries out a recent request to forget a peer, unless the peer answers.
+    pub(super) fn forget_if_dead(&mut self, id: NodeId, now: Instant) {
+        if let Some(peer) = self.peers.get_mut(id).filter(|peer| !peer.is_alive())
+            && peer.forget_until.take() > Some(now)
+        {
+            self.outputs.push_back(Output::Forget(peer.name.clone()));
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{
     budget::Priority,
     message::{Ack, Alert, Body, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest, Target},
     output::{Output, SuspicionEvent},
-    peer::{Peer, Subscription},
+    peer::{GRACE_PERIOD, Peer, Subscription},
     probe::{Probe, Purpose, ROUNDS},
 };
 
@@ -60,7 +60,18 @@ impl Detector {
             }
             Body::DeadPeersRequest => self.send_dead_peers(from),
             Body::DeadPeers(ids) => self.handle_dead_peers(ids, now),
-            Body::Guard(_) | Body::MembersRequest(_) | Body::Members(_) => return,
+            Body::Forget(id) => {
+                // The sender may have noticed the death a moment before us, or be on the wrong side of a partition.
+                if let Some(peer) = self.peers.get_mut(id) {
+                    peer.forget_until = Some(now + self.options.timeout + GRACE_PERIOD);
+                    self.forget_if_dead(id, now);
+                }
+            }
+            Body::Guard(_)
+            | Body::MembersRequest(_)
+            | Body::Members(_)
+            | Body::SecretsRequest
+            | Body::Secrets(_) => return,
         }
         if let Some(ping) = message.ping {
             self.handle_ping(from, &message, ping, now);

@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 
@@ -71,6 +71,16 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the version and the files of the daemon.
     fn daemon(&self) -> BoxFuture<'_, Daemon> {
         Box::pin(async { Daemon::default() })
+    }
+
+    /// Returns why a restart of the daemon would not give back the same cluster.
+    fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    /// Returns which secrets the daemons hold.
+    fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
+        Box::pin(async { Vec::new() })
     }
 
     /// Returns the health of the state directory.

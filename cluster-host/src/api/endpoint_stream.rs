@@ -4,6 +4,7 @@ use std::{convert::Infallible, task::Poll, time::Duration};
 
 use axum::body::Body;
 use cluster_client::Endpoints;
+use cluster_core::Unknown;
 use futures_util::{Stream, StreamExt as _, stream};
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -11,7 +12,6 @@ use tokio::{
 };
 
 use super::{connections::Shutdown, problem::Problem};
-use crate::status::Unknown;
 
 /// Sends each result as an event `endpoints` or `unknown`, and comments in between, until the server stops.
 pub(super) fn body(

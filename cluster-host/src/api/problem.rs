@@ -7,8 +7,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-
-use crate::status::Unknown;
+use cluster_core::Unknown;
 
 /// Beginning of the `type` of each problem. The name of its [`ProblemKind`] follows.
 const TYPE_PREFIX: &str = "urn:problem-type:cluster-host:";

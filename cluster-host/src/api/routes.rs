@@ -15,7 +15,7 @@ use axum::{
     routing::{MethodRouter, get, patch, post},
 };
 use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
-use cluster_core::{Cursor, NodeName, Snapshot, TopologyName};
+use cluster_core::{Cursor, NodeName, Scope, Snapshot, TopologyName};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -36,7 +36,7 @@ use crate::{
     clock,
     controller::{ReloadError, UpdateError},
     endpoints,
-    status::{Unknown, plugin_list},
+    status::plugin_list,
 };
 
 /// Description of the API. A test creates it from the types.
@@ -59,7 +59,7 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 13] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
     [
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
@@ -69,6 +69,8 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 13] {
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
         ("/v1/daemon", get(daemon)),
+        ("/v1/restart-risks", get(restart_risks)),
+        ("/v1/secrets", get(secrets)),
         ("/v1/hooks", get(hooks)),
         ("/v1/plugins", get(plugins)),
         ("/v1/prometheus/targets", get(targets)),
@@ -172,8 +174,19 @@ fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), 
     }
 }
 
+/// Fails if members that match a filter may be missing. The local node alone is no answer.
 fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
-    Unknown::of_filter(snapshot, filter, clock::now().wall).map_or(Ok(()), |unknown| Err(unknown.into()))
+    let mut in_any_state = filter.clone();
+    in_any_state.states.clear();
+    let all = snapshot.members.values().map(AsRef::as_ref);
+    let members = &Vec::from_iter(all.filter(|member| in_any_state.matches(member)));
+    let scope = Scope {
+        members,
+        has_answer: members.iter().any(|member| !member.is_self && filter.matches(member)),
+        is_source: &|name| filter.topologies.is_empty() || filter.topologies.contains(name),
+        may_match: &|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()),
+    };
+    scope.unknown(snapshot, clock::now().instant).map_or(Ok(()), |unknown| Err(unknown.into()))
 }
 
 impl MembersFormat {
@@ -207,6 +220,20 @@ async fn daemon(
     respond_json(&state.backend.daemon().await)
 }
 
+async fn restart_risks(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
+    respond_json(&state.backend.restart_risks().await)
+}
+
+async fn secrets(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
+    respond_json(&state.backend.secrets().await)
+}
+
 async fn forget(
     State(state): State<Arc<AppState>>,
     name: Result<Path<String>, PathRejection>,
@@ -225,7 +252,7 @@ async fn forget(
         let topologies: Vec<_> = forgotten.reported_by.iter().map(TopologyName::as_str).collect();
         let detail = format!("{name} cannot be removed: still reported by {}", topologies.join(", "));
         Err(Problem::of(ProblemKind::StillReported, detail)
-            .with_help("remove it from the source of the strategy"))
+            .with_help("stop its daemon, or remove it from the source of the strategy"))
     }
 }
 
@@ -248,7 +275,7 @@ async fn update_node(
     let updated = state.backend.update_node(update).await.map_err(|error| {
         let kind = match error {
             UpdateError::NoNode => ProblemKind::LocalNode,
-            UpdateError::Attributes(_) => ProblemKind::BadRequest,
+            UpdateError::Invalid(_) => ProblemKind::BadRequest,
             UpdateError::Stopping => ProblemKind::Stopping,
         };
         Problem::of(kind, error.to_string())

@@ -9,14 +9,15 @@ use cluster_core::{NodeName, TopologyName};
 use super::{ApiArgs, CommandError, Exit, explain::hint, print_error, show};
 
 const EXAMPLES: &str = "\
-Use this command for nodes that stay in the list although they no longer exist.
-A node that a strategy still reports cannot be removed: remove it from the source of the strategy.
+Use this command for a machine that you have retired, as soon as it is down. One call is enough for all daemons
+that the failure detector reaches. If the node turns out to be alive, it returns.
+A node that a list or a registry still reports can't be removed: remove it there.
 
 Examples:
   cluster-host forget app@10.0.0.7
   cluster-host topologies --json | jq -r '.topologies[].missing[]' | xargs -n 1 cluster-host forget";
 
-/// Remove a node that no strategy reports any more
+/// Remove a node that is gone from the whole cluster
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ForgetArgs {

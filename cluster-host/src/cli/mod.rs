@@ -25,6 +25,7 @@ mod ready;
 mod reference;
 mod reload;
 mod run;
+mod secrets;
 mod services;
 mod stdio;
 pub mod strategies;
@@ -103,6 +104,7 @@ enum CliCommand {
     Drain(node::DrainArgs),
     Attributes(node::AttributesArgs),
     Forget(forget::ForgetArgs),
+    Secrets(secrets::SecretsArgs),
     Hooks(hooks::HooksArgs),
     /// List strategies and connectors, or show the options of one of them
     #[command(after_help = "Examples:\n  cluster-host strategies\n  cluster-host strategies gossip")]
@@ -259,6 +261,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Forget(args) => request(async |out| forget::run(args, out).await).into(),
         CliCommand::Drain(args) => request(async |out| node::drain(args, out).await).into(),
         CliCommand::Attributes(args) => request(async |out| node::attributes(args, out).await).into(),
+        CliCommand::Secrets(args) => request(async |out| secrets::run(args, out).await).into(),
         CliCommand::Hooks(args) => request(async |out| hooks::run(args, out).await).into(),
         CliCommand::Reload(args) => request(async |out| reload::run(args, out).await).into(),
         CliCommand::Wait(args) => request(async |out| wait::run(args, out).await).into(),

@@ -3,21 +3,30 @@
 use std::io::Write;
 
 use clap::Args;
-use cluster_client::{NodeUpdate, UpdatedNode};
+use cluster_client::{Client, NodeUpdate, UpdatedNode};
+use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
 
 use super::{ApiArgs, CommandError, Exit, output::plain, print_error};
+use crate::config::{ROLE_HELP, role_like_tag};
 
-/// Announce that the local node is about to end
+/// Take the local node out of service
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The other nodes show the node as leaving, and /ready fails. Existing connections stay.
-Draining outlasts a reload and a crash of the daemon. It ends when the node leaves or starts again.
+A drain survives a restart of the daemon. It ends when the application restarts or the machine reboots, unless it is held.
 
 Examples:
   cluster-host drain
+  cluster-host drain --hold --reason 'replacing a disk'
   cluster-host drain --cancel")]
 pub(super) struct DrainArgs {
-    /// End draining
+    /// Keep the node drained until --cancel, even across restarts and reboots
+    #[arg(long, conflicts_with = "cancel")]
+    hold: bool,
+    /// Why the node is held; every daemon shows it
+    #[arg(long, value_name = "TEXT", requires = "hold")]
+    reason: Option<String>,
+    /// End the drain, also a held one
     #[arg(long)]
     cancel: bool,
     #[command(flatten)]
@@ -27,11 +36,11 @@ pub(super) struct DrainArgs {
 /// Change the attributes of the local node, and print all of them
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The changes take precedence over [node] in the configuration. They last until the node leaves or starts again.
+The changes take precedence over [node] in the configuration. They last until the machine reboots.
 
 Examples:
-  cluster-host attributes role=primary version=1.4
-  cluster-host attributes --remove role")]
+  cluster-host attributes tags=canary version=1.4
+  cluster-host attributes --remove tags")]
 pub(super) struct AttributesArgs {
     /// Attributes to set
     #[arg(value_name = "KEY=VALUE", value_parser = pair)]
@@ -44,7 +53,29 @@ pub(super) struct AttributesArgs {
 }
 
 pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let member = update(args.api, &NodeUpdate::draining(!args.cancel)).await?.member;
+    let client = args.api.client()?;
+    let change = if args.hold {
+        NodeUpdate::hold(args.reason.as_deref().unwrap_or("no reason given"))
+    } else {
+        NodeUpdate::draining(!args.cancel)
+    };
+    let member = update(&client, &change).await?.member;
+
+    if args.hold {
+        for risk in client.restart_risks().await? {
+            print_error(&format!("warning: {}; {}", risk.reason, risk.help));
+        }
+    }
+    // The drain has succeeded, so a stop hook must not fail because of this request.
+    if let (false, Some(service)) = (args.cancel, member.attributes.get(SERVICE_ATTRIBUTE))
+        && let Ok(all) = client.members().await
+        && !all.members.iter().any(|other| other.is_up() && other.has_same_service(&member))
+    {
+        print_error(&format!(
+            "warning: no other instance of {service} is up, so the service has no endpoints"
+        ));
+    }
+
     let reason = member.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
     out.flush()?;
@@ -52,17 +83,24 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
 }
 
 pub(super) async fn attributes(args: AttributesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
+    for (_, tags) in args.set.iter().filter(|(key, _)| key == TAGS_ATTRIBUTE) {
+        if let Some(tag) = role_like_tag(tags) {
+            print_error(&format!("warning: the tag {tag} looks like a role; {ROLE_HELP}"));
+        }
+    }
+
+    let client = args.api.client()?;
     let removed = args.remove.into_iter().map(|key| (key, None));
     let changes = removed.chain(args.set.into_iter().map(|(key, value)| (key, Some(value))));
-    for (key, value) in update(args.api, &NodeUpdate::attributes(changes)).await?.member.attributes.iter() {
+    for (key, value) in update(&client, &NodeUpdate::attributes(changes)).await?.member.attributes.iter() {
         writeln!(out, "{}={}", plain(key), plain(value))?;
     }
     out.flush()?;
     Ok(Exit::Success)
 }
 
-async fn update(api: ApiArgs, update: &NodeUpdate) -> Result<UpdatedNode, CommandError> {
-    let updated = api.client()?.update_node(update).await?;
+async fn update(client: &Client, update: &NodeUpdate) -> Result<UpdatedNode, CommandError> {
+    let updated = client.update_node(update).await?;
     if !updated.announced && *update != NodeUpdate::default() {
         print_error(
             &"warning: no strategy sends the change to the other nodes now; add [failure_detector] to the configuration",

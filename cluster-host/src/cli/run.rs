@@ -1,8 +1,7 @@
 //! `run`: the daemon in the foreground.
 
 use std::{
-    ffi::OsString,
-    net::{SocketAddr, UdpSocket},
+    net::UdpSocket,
     path::{Path, PathBuf},
     pin::pin,
     process::ExitCode,
@@ -28,9 +27,12 @@ use super::{
     stdio::{self, ParentExit, StartMessage},
 };
 use crate::{
+    clock,
     config::{
         self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig,
+        address::DerivedAddress,
         installation::{COPY_HELP, Copied, copied},
+        state_home,
     },
     host::{Host, HostBuilder, HostHandle, systemd::SystemdNotifier},
     net::{ListenAddress, ListenError, Listener},
@@ -41,6 +43,11 @@ use crate::{
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two tests whether the machine still has that address.
 const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
+/// Time that the interface of the last start gets to receive its address, before another interface is used. It is well
+/// below the 90 s that systemd allows for a start.
+const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Time between two searches for restart risks.
+const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until it receives a signal to stop.
@@ -94,7 +101,7 @@ struct Prepared {
     /// Whether the parent process makes the connections.
     has_own_connections: bool,
     /// Address of the node, if it comes from an interface of the machine.
-    derived_address: Option<SocketAddr>,
+    derived_address: Option<DerivedAddress>,
 }
 
 /// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
@@ -118,9 +125,7 @@ fn prepare(
         }
     }
     check_instance(args, &loaded)?;
-    let derived =
-        loaded.config.node.as_ref().filter(|it| it.port.is_some() && !loaded.is_written("node.addresses"));
-    let derived_address = derived.and_then(|node| node.addresses.first()?.parse().ok());
+    let derived_address = loaded.derived_address;
     let config = loaded.config;
     let api = bind_api(args, &config.api)?;
     let probes = args.probe_listen.as_ref().or(config.api.probe_listen.as_ref());
@@ -133,7 +138,7 @@ fn prepare(
     // With `--stdio`, the parent process keeps the members.
     let state = args.config.as_ref().and_then(|file| {
         let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
-        default_state_directory(&|name| std::env::var_os(name), &config.cluster, &node)
+        default_state_directory(&|name| std::env::var(name).ok(), &config.cluster, &node)
     });
     let mut builder = Host::builder(config, registry);
     if let Some(state) = state {
@@ -169,15 +174,19 @@ fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the machine has another address instead of the derived one. Returns `None` without such an address.
-async fn address_change(file: Option<&Path>, derived: Option<SocketAddr>) -> Option<()> {
-    let (file, old) = file.zip(derived)?;
+/// Waits until the derived address has a successor, or until the saved one is back that it stands in for. Returns `None`
+/// without a derived address.
+async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) -> Option<()> {
+    let file = file?;
+    let DerivedAddress { address, is_fallback, .. } = derived?;
+    let old = address.address.addr();
     loop {
         tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
-        if UdpSocket::bind((old.ip(), 0)).is_err()
+        // An unplugged cable must not move the node to a VPN, so a fallback doesn't count.
+        if (is_fallback || UdpSocket::bind((old, 0)).is_err())
             && let Ok(loaded) = Config::load(file, &|name| std::env::var(name).ok())
-            && let Ok(new) = loaded.config.node?.addresses.first()?.parse::<SocketAddr>()
-            && new.ip() != old.ip()
+            && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
+            && new.address.addr() != old
         {
             warn!(%old, %new, help = "start the daemon again, as its systemd unit does", "address of the machine changed");
             return Some(());
@@ -188,18 +197,24 @@ async fn address_change(file: Option<&Path>, derived: Option<SocketAddr>) -> Opt
 /// Reads the configuration. At boot, the address of the machine can arrive later, so this waits for it.
 #[expect(clippy::disallowed_methods, reason = "no runtime has started yet")]
 fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    let fallback_at = clock::now().instant + INTERFACE_WAIT_MAX;
     let mut has_logged = false;
     loop {
         let loaded = config::check(file, &|name| std::env::var(name).ok(), registry);
-        match loaded.as_ref().map_err(Vec::as_slice) {
-            Err([error]) if error.origin == DiagnosticOrigin::Network => {
-                if !std::mem::replace(&mut has_logged, true) {
-                    warn!(details = %error, "waiting for an address");
-                }
-                std::thread::sleep(ADDRESS_INTERVAL);
+        let details = match loaded.as_ref().map(|it| &it.derived_address).map_err(Vec::as_slice) {
+            Err([error]) if error.origin == DiagnosticOrigin::Network => error.to_string(),
+            Ok(Some(derived)) if derived.is_fallback && clock::now().instant < fallback_at => {
+                format!(
+                    "the address of the last start is gone; unless it returns, {} is used",
+                    derived.address
+                )
             }
             _ => return loaded,
+        };
+        if !std::mem::replace(&mut has_logged, true) {
+            warn!(details, "waiting for an address");
         }
+        std::thread::sleep(ADDRESS_INTERVAL);
     }
 }
 
@@ -236,6 +251,9 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections, derived_address } =
         prepared;
     let host = builder.start()?;
+    if let Some(Err(error)) = derived_address.as_ref().map(DerivedAddress::save) {
+        warn!(err = %error, help = "set `interface` in [node]", "cannot save the node's address");
+    }
     let node = host.handle().node();
     info!(
         node = node.map(tracing::field::display),
@@ -254,6 +272,10 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let mut reloads = JoinSet::new();
     if watch {
         reloads.spawn(reload_on_changes(host.handle().clone()));
+    }
+    // With `--stdio`, the parent process has everything that a restart needs.
+    if !args.stdio {
+        reloads.spawn(watch_restart_risks(host.handle().clone()));
     }
     let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
     let (cause, leaves, exit) = loop {
@@ -299,6 +321,13 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     Ok(exit)
 }
 
+async fn watch_restart_risks(handle: HostHandle) {
+    loop {
+        tokio::time::sleep(RESTART_RISKS_INTERVAL).await;
+        handle.restart_risks().await;
+    }
+}
+
 async fn reload_on_changes(handle: HostHandle) {
     if let Err(error) = handle.reload_on_changes().await {
         warn!(err = %error, "cannot watch the configuration and the plugins; use cluster-host reload");
@@ -314,14 +343,11 @@ fn watcher_name(file: &Path) -> String {
 /// Returns the directory in which a daemon saves its state unless the configuration names another one. Each
 /// node has its own, so that several daemons can run on one machine.
 fn default_state_directory(
-    env: &dyn Fn(&str) -> Option<OsString>,
+    env: &dyn Fn(&str) -> Option<String>,
     cluster: &str,
     node: &str,
 ) -> Option<PathBuf> {
-    let directory = |name| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));
-    let parent = directory("STATE_DIRECTORY").or_else(|| Some(of_user()?.join("cluster-host")))?;
-    Some(parent.join(format!("{cluster}-{node}").replace('/', "_")))
+    Some(state_home(env)?.join(format!("{cluster}-{node}").replace('/', "_")))
 }
 
 #[cfg(test)]
@@ -333,7 +359,11 @@ mod tests {
         let node = "shop/1@10.0.0.7";
         let directory = |variables: &[(&str, &str)]| {
             let variable = |name: &str| variables.iter().find(|(known, _)| *known == name);
-            default_state_directory(&|name| variable(name).map(|(_, value)| value.into()), "shop", node)
+            default_state_directory(
+                &|name| variable(name).map(|(_, value)| (*value).to_owned()),
+                "shop",
+                node,
+            )
         };
         let (home, user) = (("HOME", "/home/a"), ("XDG_STATE_HOME", "/state"));
         for (variables, expected) in [

@@ -317,9 +317,10 @@ fn help_of_each_command_has_an_example() {
           reload       Reload the configuration and the plugins
           wait         Wait until a number of members are up
           ready        Check whether the daemon is ready
-          drain        Announce that the local node is about to end
+          drain        Take the local node out of service
           attributes   Change the attributes of the local node, and print all of them
-          forget       Remove a node that no strategy reports any more
+          forget       Remove a node that is gone from the whole cluster
+          secrets      Show which secrets each member and watcher holds
           hooks        Show the position and the last error of each hook
           strategies   List strategies and connectors, or show the options of one of them
           discover     Run one strategy and print the nodes that it finds, without connecting them

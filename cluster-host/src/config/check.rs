@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, time::Duration};
 
+use cluster_core::host_and_port;
 use cluster_sdk::{
     ConfigDuration, Secret,
     config::{ConfigError, key_path},
@@ -78,6 +79,11 @@ impl CheckConfig {
         let url = Url::parse(text).ok()?;
         let has_password = !url.username().is_empty() || url.password().is_some();
         (matches!(url.scheme(), "http" | "https") && !has_password && url.port() != Some(0)).then_some(url)
+    }
+
+    /// Returns the port that `http` or `tcp` connects to.
+    pub(super) fn port(&self) -> Option<u16> {
+        self.url().and_then(|url| url.port_or_known_default()).or_else(|| host_and_port(self.tcp.as_ref()?).1)
     }
 
     pub(super) fn errors(&self) -> Vec<ConfigError> {

@@ -10,6 +10,7 @@ use std::{
 use cluster_sdk::config::ConfigError;
 
 use super::Config;
+use super::address::DerivedAddress;
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
 ///
@@ -106,6 +107,8 @@ pub struct LoadedConfig {
     pub(super) unannounced: Vec<cluster_core::TopologyName>,
     /// Rejected plugin files that may have been meant to replace a built-in strategy.
     pub(super) rejected_files: Vec<cluster_core::Reason>,
+    /// The node's address, if it comes from an interface.
+    pub(crate) derived_address: Option<DerivedAddress>,
     file: PathBuf,
     spans: SpanMap,
 }
@@ -212,7 +215,14 @@ impl Error for ConfigErrors {}
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {
-        Self { config, unannounced: Vec::new(), rejected_files: Vec::new(), file: file.to_owned(), spans }
+        Self {
+            config,
+            unannounced: Vec::new(),
+            rejected_files: Vec::new(),
+            derived_address: None,
+            file: file.to_owned(),
+            spans,
+        }
     }
 
     /// Returns the file, as it was named.

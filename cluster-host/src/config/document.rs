@@ -58,6 +58,10 @@ impl DocumentReader<'_> {
     fn value(&mut self, value: &DeValue<'_>, path: &str) -> Value {
         match value {
             DeValue::String(text) => match self.expander.expand(text) {
+                // TOML has no way to write a variable without quotes.
+                Ok(expanded) if text.starts_with("${") && is_port(path) => {
+                    expanded.parse::<u64>().map_or(Value::String(expanded), Value::from)
+                }
                 Ok(text) => Value::String(text),
                 Err(message) => {
                     self.errors.push(ConfigError::new(path, message));
@@ -90,6 +94,13 @@ impl DocumentReader<'_> {
         self.errors.push(ConfigError::new(path, message));
         Value::Null
     }
+}
+
+/// Whether a key is a port. Tables such as `attributes` and `env` have only strings, even under that name.
+fn is_port(path: &str) -> bool {
+    let mut keys = path.rsplit('.');
+    keys.next() == Some("port")
+        && matches!(keys.next(), None | Some("node" | "failure_detector" | "config" | "tcp"))
 }
 
 fn integer(digits: &DeInteger<'_>) -> Option<Value> {

@@ -57,10 +57,10 @@ mod tests {
 
     #[test]
     fn reads_json_and_toml_from_the_command_line_and_from_a_file() {
-        let expected = json!({ "hosts": ["a@h"], "port": "9000", "tls": { "ca": "x" } });
+        let expected = json!({ "hosts": ["a@h"], "port": 9000, "tls": { "ca": "x" } });
         let directory = tempfile::tempdir().unwrap();
         for text in [
-            r#"{ "hosts": ["a@h"], "port": "9000", "tls": { "ca": "x" } }"#,
+            r#"{ "hosts": ["a@h"], "port": 9000, "tls": { "ca": "x" } }"#,
             r#" { hosts = ["a@h"], port = "${PORT}", tls = { ca = "x" } } "#,
             "hosts = ['a@h']\nport = \"${PORT}\"\n[tls]\nca = 'x'\n",
         ] {

@@ -1,9 +1,11 @@
 //! Warnings about settings that are allowed, but probably not intended.
 
+use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+
 use super::{
     Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, ReadyConfig, TopologyConfig,
     installation::warn_about_installation,
-    node::SERVICE_ATTRIBUTE,
+    node::{ROLE_HELP, role_like_tag},
     secrets::{KEYGEN_HELP, warn_about_secrets},
     topology,
 };
@@ -141,6 +143,9 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
 /// Finds settings with which the requests for a service go to the wrong place.
 fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
     let Some(node) = &loaded.config.node else { return };
+    if let Some(tag) = node.attributes.get(TAGS_ATTRIBUTE).and_then(|tags| role_like_tag(tags)) {
+        warn("node.attributes.tags", format!("the tag {tag} looks like a role"), ROLE_HELP);
+    }
     let is_unnamed = node.addresses.iter().any(|it| host_and_port(it).1.is_some())
         && !node.attributes.contains_key(SERVICE_ATTRIBUTE);
     for (name, topology) in &loaded.config.topologies {

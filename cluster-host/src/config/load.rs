@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
+    address::{AddressHints, DerivedAddress},
     diagnostic::{SpanMap, contains},
     document::Document,
     failure_detector::SECRETS_MAX,
@@ -32,6 +33,8 @@ struct ConfigParser {
     errors: Vec<ConfigError>,
     /// Whether the error at `node.interface` may end by itself.
     lacks_address: bool,
+    hints: AddressHints,
+    derived_address: Option<DerivedAddress>,
 }
 
 impl Config {
@@ -139,7 +142,7 @@ pub(crate) fn load_plugin_settings(
     if let Value::Object(tables) = &mut document.value {
         tables.retain(|key, _| key == "plugins");
     }
-    let mut config = PartialConfig::from_document(path, document).into_result()?.config;
+    let mut config = PartialConfig::from_document(path, document, env).into_result()?.config;
     if let Some(Value::Object(topologies)) = topologies {
         config.topologies = ConfigParser::default().topologies(topologies);
     }
@@ -152,7 +155,7 @@ pub(crate) fn check_json(
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let document = Document { value, spans: SpanMap::default(), errors: Vec::new() };
-    let mut partial = PartialConfig::from_document("configuration".as_ref(), document);
+    let mut partial = PartialConfig::from_document("configuration".as_ref(), document, &|_| None);
     partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
     partial.into_result()
 }
@@ -183,19 +186,21 @@ impl PartialConfig {
     fn parse(path: &Path, text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Vec<Diagnostic>> {
         let document = Document::parse(text, env)
             .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
-        Ok(Self::from_document(path, document))
+        Ok(Self::from_document(path, document, env))
     }
 
-    fn from_document(path: &Path, document: Document) -> Self {
+    fn from_document(path: &Path, document: Document, env: &dyn Fn(&str) -> Option<String>) -> Self {
         let Document { mut value, spans, errors } = document;
         let directory = path.parent().unwrap_or_else(|| Path::new(""));
         if let Some(secret) = value.get_mut("secret") {
             resolve_files(secret, directory);
         }
-        let mut parser = ConfigParser { errors, lacks_address: false };
+        let hints = AddressHints::new(&value, path, env);
+        let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
         let mut config = parser.config(value);
         config.resolve_paths(directory);
-        let loaded = LoadedConfig::new(config, path, spans);
+        let mut loaded = LoadedConfig::new(config, path, spans);
+        loaded.derived_address = parser.derived_address;
         let locate = |error: ConfigError| {
             let mut located = loaded.error(&error.path, error.message).with_help(error.help);
             if parser.lacks_address && error.path == "node.interface" {
@@ -238,7 +243,8 @@ impl ConfigParser {
         {
             self.report("dns", dns.errors());
         }
-        if self.is_valid("node") {
+        // Roles need the failure detector, which an invalid `secret` doesn't enable.
+        if ["node", "secret", "failure_detector"].iter().all(|path| self.is_valid(path)) {
             self.report("node", config.node_errors());
         }
         if let Some(detector) = &config.failure_detector
@@ -275,7 +281,7 @@ impl ConfigParser {
     /// Adds the keys that follow from `service` and `port`.
     fn expand_node(&mut self, value: &mut Value) {
         let Some(Value::Object(node)) = value.get_mut("node") else { return };
-        let expansion = short_form::expand(node);
+        let expansion = short_form::expand(node, &self.hints);
         self.lacks_address = expansion.lacks_address;
         let has_service = node.contains_key("service");
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
@@ -286,6 +292,7 @@ impl ConfigParser {
                 }
             }
         }
+        self.derived_address = expansion.derived;
         self.report("node", expansion.errors);
     }
 

@@ -28,6 +28,7 @@
 //! `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins;
 //! [`warnings`] finds settings that are allowed, but probably not intended.
 
+pub(crate) mod address;
 mod check;
 mod connect;
 mod diagnostic;
@@ -76,8 +77,9 @@ pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
     load::{check_json, load_plugin_settings, pin_and_validate, read},
-    node::{ATTRIBUTES_MAX, SERVICE_ATTRIBUTE, attribute_error, description_bytes},
+    node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
     settings::SYSTEM_DIRECTORY,
+    state::state_home,
     validate::load_reason,
 };
 

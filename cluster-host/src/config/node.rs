@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display, net::IpAddr, num::NonZeroU16};
 
-use cluster_core::NodeName;
+use cluster_core::{MAINTENANCE_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE};
 use cluster_sdk::LocalNode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
@@ -10,8 +10,9 @@ use serde::{Deserialize, Deserializer, de::Error};
 use super::CheckConfig;
 use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 
-/// Attribute with the name of the service of a member.
-pub(crate) const SERVICE_ATTRIBUTE: &str = "service";
+/// Suggested fix for a [`role_like_tag`].
+pub(crate) const ROLE_HELP: &str =
+    "a tag stays after a failover, so two nodes can have it; set a check in `roles` of [node] instead";
 /// Limit of a label in DNS (RFC 1035).
 const SERVICE_BYTES_MAX: usize = 63;
 /// Limit of the name of a cluster, which is part of each heartbeat.
@@ -36,8 +37,8 @@ pub struct NodeConfig {
     /// Port of the application. The node announces it with the address of this machine.
     #[serde(default)]
     pub port: Option<NonZeroU16>,
-    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: the only
-    /// IPv4 address, apart from loopback and the bridges of containers.
+    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: the IPv4
+    /// address of the last start, or else the one that leads to the seeds. Loopback and container bridges don't count.
     #[serde(default)]
     pub interface: Option<String>,
     /// Name of the node.
@@ -60,9 +61,20 @@ pub struct NodeConfig {
     /// Check of the application. The node is `up` only while it passes.
     #[serde(default)]
     pub check: Option<CheckConfig>,
+    /// Roles that the node has while their checks pass, such as `roles.primary = "http://127.0.0.1:8008/primary"`. Each is
+    /// a URL, or a table with the keys of `check`. A role has the same DNS name as a tag, but is never stale.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub roles: BTreeMap<String, CheckConfig>,
 }
 
 impl NodeConfig {
+    /// Returns the port at which the application listens.
+    pub(crate) fn application_port(&self) -> Option<u16> {
+        let of_check = self.check.as_ref().and_then(CheckConfig::port);
+        of_check.or_else(|| self.addresses.iter().find_map(|address| host_and_port(address).1))
+    }
+
     /// Returns an announced address that only this machine can reach.
     pub(crate) fn loopback_address(&self) -> Option<&String> {
         self.addresses.iter().find(|address| is_loopback_host(host_and_port(address).0))
@@ -102,10 +114,23 @@ pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
             "the key of an attribute must not be empty, start with a dot, or have more than 1024 bytes"
                 .to_owned(),
         )
+    } else if key == ROLES_ATTRIBUTE {
+        Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
+    } else if key == MAINTENANCE_ATTRIBUTE {
+        Some(
+            "the daemon sets this attribute; use 'cluster-host drain --hold' and 'drain --cancel'".to_owned(),
+        )
     } else {
         (value.len() > ATTRIBUTE_BYTES_MAX)
             .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))
     }
+}
+
+/// Returns a tag that only one node should have at a time, and that should therefore be a role.
+pub(crate) fn role_like_tag(tags: &str) -> Option<&str> {
+    tags.split(',')
+        .map(str::trim)
+        .find(|tag| ["primary", "master"].iter().any(|it| tag.eq_ignore_ascii_case(it)))
 }
 
 /// Returns the encoded size of the name, the addresses and the attributes of a node.

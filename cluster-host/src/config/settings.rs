@@ -6,12 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_core::TopologyName;
+use cluster_core::{ROLES_ATTRIBUTE, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
-    config::{ConfigError, OneOrMany, one_or_many},
+    config::{ConfigError, OneOrMany, key_path, one_or_many},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -152,7 +152,22 @@ impl Config {
     pub(super) fn node_errors(&self) -> Vec<ConfigError> {
         let check = self.node.iter().flat_map(|node| &node.check).flat_map(super::CheckConfig::errors);
         let mut errors: Vec<_> = check.map(|error| error.within("check")).collect();
-        let bytes = node::description_bytes(&self.local_node(0));
+        let mut largest = self.local_node(0);
+        for (role, check) in self.node.iter().flat_map(|node| &node.roles) {
+            let path = key_path("roles", role);
+            errors.extend(check.errors().into_iter().map(|error| error.within(&path)));
+            if !node::is_service_name(role) {
+                errors.push(ConfigError::new(
+                    &path,
+                    "is not a name for DNS; write letters, digits, `-` or `_`",
+                ));
+            } else if self.failure_detector.is_none() {
+                errors.push(ConfigError::new(&path, "needs the failure detector").with_help("set `secret`"));
+            }
+            largest.attributes.entry(ROLES_ATTRIBUTE.to_owned()).or_default().extend([role, ","]);
+        }
+
+        let bytes = node::description_bytes(&largest);
         if self.failure_detector.is_some() && bytes > DESCRIPTION_BYTES_MAX {
             let message = format!(
                 "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
@@ -171,7 +186,10 @@ impl Config {
         let paths = tls.into_iter().flatten().flatten();
         let paths = paths.chain(&mut self.api.token_file).chain(&mut self.plugins.lock);
         let paths = paths.chain(
-            self.node.iter_mut().flat_map(|node| &mut node.check).flat_map(|check| &mut check.ca_file),
+            self.node
+                .iter_mut()
+                .flat_map(|node| node.check.iter_mut().chain(node.roles.values_mut()))
+                .flat_map(|check| &mut check.ca_file),
         );
         for path in paths.chain(&mut self.state.directory) {
             *path = directory.join(&path);

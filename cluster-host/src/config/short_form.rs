@@ -3,10 +3,14 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use cluster_sdk::config::ConfigError;
+use cluster_core::SERVICE_ATTRIBUTE;
+use cluster_sdk::config::{ConfigError, key_path};
 use serde_json::{Map, Value, json};
 
-use super::node::{SERVICE_ATTRIBUTE, address_error, is_service_name};
+use super::{
+    address::{AddressHints, DerivedAddress},
+    node::{address_error, is_service_name},
+};
 use crate::net::{InterfaceAddress, host_and_port, with_port};
 
 /// Host in the keys that cannot be derived, so that they cause no further error.
@@ -19,14 +23,21 @@ pub(super) struct Expansion {
     pub(super) errors: Vec<ConfigError>,
     /// Whether the machine has no address yet.
     pub(super) lacks_address: bool,
+    /// The node's address, if it comes from an interface.
+    pub(super) derived: Option<DerivedAddress>,
     /// IPv4 address that `interface` has selected.
     selected: Option<Ipv4Addr>,
 }
 
 /// Adds the derived keys to the table `[node]`.
-pub(super) fn expand(node: &mut Map<String, Value>) -> Expansion {
+pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Expansion {
+    // A template that has no addresses to fill in means the default.
+    if node.get("addresses").and_then(Value::as_array).is_some_and(Vec::is_empty) {
+        node.remove("addresses");
+    }
+
     let mut expansion = Expansion::default();
-    let host = expansion.host(node);
+    let host = expansion.host(node, hints);
     if node.contains_key("interface") {
         expansion.selected = host.parse().ok();
     }
@@ -45,7 +56,7 @@ pub(super) fn expand(node: &mut Map<String, Value>) -> Expansion {
         let port = port.as_u64().and_then(|it| u16::try_from(it).ok()).unwrap_or_default().max(1);
         expansion.add_port(node.entry("addresses").or_insert_with(|| json!([host])), port);
     }
-    expansion.complete_check(node);
+    expansion.complete_checks(node);
     expansion
 }
 
@@ -62,7 +73,7 @@ impl Expansion {
     }
 
     /// Returns the host of the node: that of `addresses`, an IP address in `name`, or the address of this machine.
-    fn host(&mut self, node: &Map<String, Value>) -> String {
+    fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints) -> String {
         let text = |key| node.get(key).and_then(Value::as_str);
         let is_needed =
             node.contains_key("port") || (node.contains_key("service") && !node.contains_key("name"));
@@ -75,17 +86,20 @@ impl Expansion {
         let in_name = text("name").and_then(|name| name.split_once('@')?.1.parse::<IpAddr>().ok());
         match (in_name, text("interface")) {
             (Some(ip), None) => ip.to_string(),
-            (_, selector) => self.machine_address(selector),
+            (_, selector) => self.machine_address(selector, hints),
         }
     }
 
-    fn machine_address(&mut self, selector: Option<&str>) -> String {
+    fn machine_address(&mut self, selector: Option<&str>, hints: &AddressHints) -> String {
         let all = InterfaceAddress::all();
         let list = |addresses: &[&InterfaceAddress]| {
             Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ")
         };
-        match InterfaceAddress::candidates(&all, selector).as_slice() {
-            [only] => return only.address.addr().to_string(),
+        let candidates = match hints.choose(&all, selector) {
+            Ok(derived) => return self.derived.insert(derived).address.address.addr().to_string(),
+            Err(candidates) => candidates,
+        };
+        match candidates.as_slice() {
             [] => {
                 let wanted = selector.map_or_else(
                     || "IPv4 address for other machines".to_owned(),
@@ -124,21 +138,40 @@ impl Expansion {
     }
 
     /// A path is requested at the announced address. So an application that listens only on loopback is not `up`.
-    fn complete_check(&mut self, node: &mut Map<String, Value>) {
+    fn complete_checks(&mut self, node: &mut Map<String, Value>) {
         let address = addresses(node).find(|it| host_and_port(it).1.is_some()).map(str::to_owned);
         let is_valid =
             node.get("addresses").and_then(Value::as_array).map_or(0, Vec::len) == addresses(node).count();
-        if let Some(Value::String(path)) = node.get_mut("check").and_then(|check| check.get_mut("http"))
-            && path.starts_with('/')
-        {
-            if address.is_none() && is_valid {
-                self.refuse(
-                    "check.http",
-                    "is a path, but the node has no port",
-                    "set `port` in [node], or write a URL",
-                );
+
+        let mut checks = Vec::new();
+        for (key, value) in node {
+            match (key.as_str(), value) {
+                ("check", check) => checks.push((key.clone(), check)),
+                ("roles", Value::Object(roles)) => {
+                    for (role, check) in roles {
+                        if check.is_string() {
+                            *check = json!({ "http": check });
+                        }
+                        checks.push((key_path("roles", role), check));
+                    }
+                }
+                _ => {}
             }
-            *path = format!("http://{}{path}", address.as_deref().unwrap_or(UNKNOWN_HOST));
+        }
+
+        for (key, check) in checks {
+            if let Some(Value::String(path)) = check.get_mut("http")
+                && path.starts_with('/')
+            {
+                if address.is_none() && is_valid {
+                    self.refuse(
+                        &format!("{key}.http"),
+                        "is a path, but the node has no port",
+                        "set `port` in [node], or write a URL",
+                    );
+                }
+                *path = format!("http://{}{path}", address.as_deref().unwrap_or(UNKNOWN_HOST));
+            }
         }
     }
 

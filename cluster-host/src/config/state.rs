@@ -24,3 +24,10 @@ impl Default for StateConfig {
         Self { enabled: true, directory: None }
     }
 }
+
+/// Returns the directory below which daemons save their state, unless the configuration names another one.
+pub(crate) fn state_home(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    let directory = |name| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));
+    directory("STATE_DIRECTORY").or_else(|| Some(of_user()?.join("cluster-host")))
+}

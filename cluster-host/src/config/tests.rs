@@ -66,7 +66,7 @@ fn reads_all_options_and_their_defaults() {
     let shown = format!("{} {:?}\n{:?}\n", config.cluster, config.api, config.node);
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
-        Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None })
+        Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None, roles: {} })
         a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
         c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
         full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: false, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
@@ -120,13 +120,13 @@ fn reports_all_errors_together() {
         &expect![[r#"
             host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
             host.toml:4: node.name: node name "app@" is not of the form name@host
-            host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `service`
+            host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `roles`, `service`
             host.toml:6: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
             host.toml:6: node.addresses[2]: "" is not a valid address; write ip:port, host:port or a host
             host.toml:8: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
             host.toml:10: topologies.one.strategy: expected a string, found 5
             host.toml:11: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
-            host.toml:12: topologies.one.opts.dials_max: expected a whole number from 1, found string "4": write it without quotes
+            host.toml:12: topologies.one.opts.dials_max: expected a whole number from 1, found string "4": write the value itself, without quotes
             host.toml:12: topologies.one.opts.isolation.proces: unknown key; did you mean `process`? possible: `process`
             host.toml:12: topologies.one.opts.max_restart: unknown key; did you mean `max_restarts`? possible: `deadline`, `dials_max`, `isolation`, `list_interval`, `max_restarts`, `max_seconds`, `restart`, `restart_delay`, `retry`
             host.toml:12: topologies.one.opts.max_seconds: expected a whole number from 1 to 4294967295, found 0

@@ -13,13 +13,13 @@ use cluster_sdk::StopReason;
 
 use super::{
     Controller,
-    check::Checker,
+    check::{Checker, RoleChecker},
     desired::{DesiredConnector, DesiredState, DesiredTopology},
     diff::{ActiveConnector, ConfigDiff, PendingRemoval, TopologyChange},
     instance::SupervisedInstance,
     spec::InstanceId,
 };
-use crate::{clock, config::CheckConfig};
+use crate::{clock, config::NodeConfig};
 
 /// Longest time that the members of a removed topology stay while an added topology has not reported.
 const REPORT_AWAITED_MAX: Duration = Duration::from_mins(1);
@@ -38,11 +38,11 @@ impl Controller {
     pub(crate) fn apply(&mut self, desired: &DesiredState) -> ConfigDiff {
         let now = clock::now();
         let diff = self.active.diff(desired);
-        if desired.config.node.is_some() {
+        if let Some(node) = &desired.config.node {
+            self.apply_checks(node);
             let node = desired.config.local_node(0);
             self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
         }
-        self.apply_check(desired.config.node.as_ref().and_then(|node| node.check.as_ref()));
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
             detector.configure(config, &desired.topologies);
         }
@@ -83,16 +83,31 @@ impl Controller {
         }
     }
 
-    /// Starts, replaces or ends the check. The last result stays until a new check has one.
-    fn apply_check(&mut self, config: Option<&CheckConfig>) {
-        if self.checker.as_ref().map(|checker| &checker.config) != config {
-            self.ctx.local_node.replace_check();
-            let node = &self.ctx.local_node;
-            self.checker =
-                config.map(|config| Checker::start(config.clone(), node.has_passed(), node.draining()));
+    /// Starts, replaces or ends the checks. The last result stays until a new check has one.
+    fn apply_checks(&mut self, node: &NodeConfig) {
+        let tracker = &mut self.ctx.local_node;
+        // An empty check always passes. It still notices when a draining application restarts.
+        let config = node.check.clone().unwrap_or_default();
+        let port = node.application_port();
+        match &self.checker {
+            Some(checker) if checker.config == config && checker.port == port => {}
+            _ if node.check.is_none() && port.is_none() => self.checker = None,
+            _ => {
+                if node.check.is_some() {
+                    tracker.replace_check();
+                }
+                self.checker = Some(Checker::start(config, port, tracker.application()));
+            }
         }
-        if config.is_none() {
-            self.ctx.local_node.remove_check();
+        if node.check.is_none() {
+            tracker.remove_check();
+        }
+
+        tracker.set_roles(node.roles.keys());
+        if node.roles.is_empty() {
+            self.role_checker = None;
+        } else if self.role_checker.as_ref().is_none_or(|checker| checker.configs != node.roles) {
+            self.role_checker = Some(RoleChecker::start(node.roles.clone(), |role| tracker.has_held(role)));
         }
     }
 

@@ -10,13 +10,17 @@ use std::{
 };
 
 use cluster_client::NodeUpdate;
-use cluster_core::{Member, MemberState, Node, Readiness, Reason, ReasonCode, membership::ConnectorId};
+use cluster_core::{
+    MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode,
+    SavedDrain, TAGS_ATTRIBUTE,
+    membership::{ConnectorId, LocalState},
+};
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
-use super::check::{CheckEvent, CheckResult, Draining};
-use crate::config::{ATTRIBUTES_MAX, attribute_error, description_bytes};
+use super::check::{Application, CheckEvent, CheckResult, Draining};
+use crate::config::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag};
 
 /// Why a change of the local node was refused. Nothing has changed then.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,9 +29,9 @@ pub enum UpdateError {
     /// The name of the local node is not known.
     #[error("the daemon has no local node; set `name` in [node]")]
     NoNode,
-    /// An attribute is not valid, or all of them are too large. The message contains the fix.
+    /// The change is not valid, or would make the node too large. The message contains the fix.
     #[error("{0}")]
-    Attributes(String),
+    Invalid(String),
     /// The host has stopped.
     #[error("cluster-host is stopping")]
     Stopping,
@@ -47,24 +51,37 @@ pub(crate) struct LocalNodeTracker {
     /// Whether the process that started the daemon has stopped sending keep-alives.
     is_parent_frozen: bool,
     run: Run,
+    /// Whether the daemon has announced that the node leaves.
+    has_left: bool,
     /// Number of requests to drain so far.
     drains: u64,
+    /// Why an operator holds the node drained, even across restarts.
+    hold: Option<String>,
+    /// Sockets with which the draining application listens.
+    sockets: BTreeSet<u64>,
+    roles: BTreeMap<String, RoleState>,
     /// Connectors that attach to the node, and have not reported it yet.
     awaited: BTreeSet<ConnectorId>,
 }
 
-/// Course of the current start of the application. Draining and the changes of attributes belong to one start.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Course of the current start of the application. A drain belongs to one start, unless it is held.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Run {
     /// No check or connector has shown the application yet. Its first start leads to `Running`.
     Unseen,
-    /// Its end leads to `Ended`, and the leave message to `Left`.
+    /// Its end leads to `Ended`.
     Running,
-    /// Its next start leads to `Running`, and drops the attributes in `stale`. Other attributes were set after
-    /// the end, and so belong to the next start.
-    Ended { stale: BTreeSet<String> },
-    /// The daemon has announced that the node leaves.
-    Left,
+    /// Its next start leads to `Running`, and ends the drain.
+    Ended,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RoleState {
+    /// The node had the role before the daemon restarted. The other daemons keep their last description until the first
+    /// result of the check, so the role is neither lost nor claimed without evidence.
+    Awaited,
+    Held,
+    Lacking,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,32 +98,43 @@ enum CheckState {
 impl LocalNodeTracker {
     /// Creates a tracker for the node of the configuration.
     pub(crate) fn new(local: LocalNode) -> Self {
-        let (reports, configured, overrides) = (BTreeMap::new(), local.attributes.clone(), BTreeMap::new());
-        let (check, run, awaited) = (CheckState::Unconfigured, Run::Unseen, BTreeSet::new());
         Self {
+            configured: local.attributes.clone(),
             local,
-            reports,
-            configured,
-            overrides,
-            check,
+            reports: BTreeMap::new(),
+            overrides: BTreeMap::new(),
+            check: CheckState::Unconfigured,
             is_sidecar: false,
             is_parent_frozen: false,
-            run,
+            run: Run::Unseen,
+            has_left: false,
             drains: 0,
-            awaited,
+            hold: None,
+            sockets: BTreeSet::new(),
+            roles: BTreeMap::new(),
+            awaited: BTreeSet::new(),
         }
     }
 
-    /// Continues with the draining and the attributes that the node had before the restart of the daemon.
-    pub(crate) fn restore(&mut self, saved: &Member) {
-        let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
-        self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
-        self.local.leaving = saved.evidence.readiness == Readiness::Leaving;
-        self.run = match &saved.evidence.ended {
-            Some(stale) => Run::Ended { stale: stale.iter().cloned().collect() },
-            None if saved.state == MemberState::Discovered => Run::Unseen,
-            None => Run::Running,
-        };
+    /// Continues with what the node had before the daemon restarted. After a reboot, only a hold is left.
+    pub(crate) fn restore(&mut self, saved: &Member, is_same_boot: bool) {
+        self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
+        self.local.leaving = self.hold.is_some();
+        if is_same_boot {
+            let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
+            self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
+            let roles = saved.attributes.list(ROLES_ATTRIBUTE);
+            self.roles = roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect();
+
+            self.local.leaving |= saved.evidence.readiness == Readiness::Leaving;
+            let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
+            self.sockets = drain.sockets;
+            self.run = match saved.state {
+                _ if drain.has_ended => Run::Ended,
+                MemberState::Discovered => Run::Unseen,
+                _ => Run::Running,
+            };
+        }
         self.refresh();
     }
 
@@ -125,12 +153,15 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    pub(super) fn handle_check(&mut self, event: CheckEvent) {
+    pub(super) fn handle_check(&mut self, event: CheckEvent, is_configured: bool) {
         match event {
+            // Without a configured check, the checker only watches the sockets.
+            CheckEvent::Result(_) if !is_configured => {}
             CheckEvent::Result(result) => self.check = CheckState::Done(result),
             // A connector has better evidence of a new start: the incarnation.
             _ if self.is_expected() => {}
-            CheckEvent::Ended { is_certain } => self.handle_end(is_certain),
+            CheckEvent::Sockets(sockets) => self.sockets = sockets,
+            CheckEvent::Ended => self.handle_end(),
             CheckEvent::Started { ends } => self.handle_start(ends),
         }
         self.refresh();
@@ -152,54 +183,60 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    /// Handles the end of the application. Unless that `is_certain`, the attributes stay.
-    fn handle_end(&mut self, is_certain: bool) {
+    /// Sets the names of the configured roles.
+    pub(super) fn set_roles<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
+        let state = |name| self.roles.get(name).copied().unwrap_or(RoleState::Lacking);
+        self.roles = names.map(|name| (name.clone(), state(name))).collect();
+        self.refresh();
+    }
+
+    /// Whether the node has a role, or had it before the daemon restarted.
+    pub(super) fn has_held(&self, role: &str) -> bool {
+        self.roles.get(role).is_some_and(|state| *state != RoleState::Lacking)
+    }
+
+    pub(super) fn handle_role(&mut self, role: String, is_held: bool) {
+        self.roles.insert(role, if is_held { RoleState::Held } else { RoleState::Lacking });
+        self.refresh();
+    }
+
+    fn handle_end(&mut self) {
         if self.run == Run::Running {
-            let stale = if is_certain { self.overrides.keys().cloned().collect() } else { BTreeSet::new() };
-            self.run = Run::Ended { stale };
+            self.run = Run::Ended;
         }
     }
 
     fn handle_start(&mut self, ends: Draining) {
-        let ends_draining = ends.is_some() && ends == self.draining();
-        match &self.run {
-            Run::Left => return,
-            Run::Ended { stale } if ends_draining || !stale.is_empty() => {
-                info!(draining = ends_draining, attributes = ?stale, "the application has started again; its changes end");
-                self.overrides.retain(|key, _| !stale.contains(key));
-                self.local.leaving &= !ends_draining;
-            }
-            _ => {}
+        if self.run == Run::Ended && ends.is_some() && ends == self.draining() && self.hold.is_none() {
+            info!("the application has started again, which ends its drain");
+            self.local.leaving = false;
         }
         self.run = Run::Running;
     }
 
     /// Records that the node leaves, if the next daemon could otherwise continue this incarnation.
     pub(super) fn leave(&mut self) {
-        let has_changes = self.local.leaving || !self.overrides.is_empty();
-        if self.is_sidecar && (has_changes || self.outlives_daemon()) {
-            self.run = Run::Left;
+        self.has_left = self.is_sidecar && self.outlives_daemon();
+    }
+
+    /// Returns what the membership saves with the local member, for [`LocalNodeTracker::restore`].
+    pub(super) fn state(&self) -> LocalState {
+        let drain = SavedDrain { sockets: self.sockets.clone(), has_ended: self.run == Run::Ended };
+        LocalState {
+            runtime_attributes: self.overrides.keys().cloned().collect(),
+            drain: (self.local.leaving && drain != SavedDrain::default()).then(|| Arc::new(drain)),
+            is_unconfirmed: self.awaits_role(),
         }
-    }
-
-    /// Returns the keys of the attributes that were changed at run time.
-    pub(super) fn runtime_attributes(&self) -> Arc<[String]> {
-        self.overrides.keys().cloned().collect()
-    }
-
-    /// Returns the keys of the attributes that the next start drops, if that start has anything to end.
-    pub(super) fn ended(&self) -> Option<Arc<[String]>> {
-        let Run::Ended { stale } = &self.run else { return None };
-        (self.local.leaving || !stale.is_empty()).then(|| stale.iter().cloned().collect())
     }
 
     pub(super) fn draining(&self) -> Draining {
         self.local.leaving.then_some(self.drains)
     }
 
-    /// Whether the node counts as passing its check.
-    pub(super) fn has_passed(&self) -> bool {
-        !matches!(self.check, CheckState::Pending { .. } | CheckState::Done(Err(_)))
+    /// Returns what a new check has to know.
+    pub(super) fn application(&self) -> Application {
+        let has_passed = !matches!(self.check, CheckState::Pending { .. } | CheckState::Done(Err(_)));
+        Application { has_passed, draining: self.draining(), sockets: self.sockets.clone() }
     }
 
     /// Applies a change at run time.
@@ -208,26 +245,55 @@ impl LocalNodeTracker {
         let mut next = self.clone();
         for (key, value) in update.attributes {
             if let Some(error) = attribute_error(&key, value.as_deref().unwrap_or_default()) {
-                return Err(UpdateError::Attributes(format!("attribute {key:.40?}: {error}")));
+                return Err(UpdateError::Invalid(format!("attribute {key:.40?}: {error}")));
             }
-            if let Run::Ended { stale } = &mut next.run {
-                stale.remove(&key);
+            if let (TAGS_ATTRIBUTE, Some(tag)) = (key.as_str(), value.as_deref().and_then(role_like_tag)) {
+                warn!(tag, help = ROLE_HELP, "tag looks like a role");
             }
             next.overrides.insert(key, value);
         }
-        next.local.leaving = update.draining.unwrap_or(self.local.leaving);
-        next.drains += u64::from(update.draining == Some(true));
+
+        match (update.draining, update.hold) {
+            (None, None) => {}
+            (Some(false), Some(_)) => {
+                return Err(UpdateError::Invalid("`hold` drains the node, so remove `draining`".to_owned()));
+            }
+            (_, Some(_)) if !self.is_sidecar => {
+                let message =
+                    "this daemon ends with its application, so it can't hold a drain; drain without a hold";
+                return Err(UpdateError::Invalid(message.to_owned()));
+            }
+            (Some(false), None) => {
+                next.local.leaving = false;
+                next.hold = None;
+            }
+            // A stop hook that drains a held node must not end the hold.
+            (_, hold) => {
+                next.local.leaving = true;
+                next.hold = hold.or(next.hold);
+                next.drains += 1;
+            }
+        }
         next.refresh();
+
         // The configuration may have more, if nothing sends it in a datagram.
-        let (bytes, count) = (description_bytes(&next.local), next.local.attributes.len());
-        if bytes > DESCRIPTION_BYTES_MAX.max(description_bytes(&self.local)) || count > ATTRIBUTES_MAX {
-            return Err(UpdateError::Attributes(format!(
+        let bytes = next.largest_description_bytes();
+        let count = next.local.attributes.len();
+        if bytes > DESCRIPTION_BYTES_MAX.max(self.largest_description_bytes()) || count > ATTRIBUTES_MAX {
+            return Err(UpdateError::Invalid(format!(
                 "the node would have {count} attributes and {bytes} bytes with its name and addresses, but the limits are \
                  {ATTRIBUTES_MAX} and {DESCRIPTION_BYTES_MAX}; remove or shorten attributes"
             )));
         }
         *self = next;
         Ok(())
+    }
+
+    /// Returns the size of the description once the node has all its roles.
+    fn largest_description_bytes(&self) -> usize {
+        let mut local = self.local.clone();
+        local.attributes.extend(roles_attribute(self.roles.keys()));
+        description_bytes(&local)
     }
 
     /// Adds a connector that attaches to the node. The node is down until this connector reports it.
@@ -261,7 +327,7 @@ impl LocalNodeTracker {
         self.configured.clone_from(attributes);
         self.refresh();
         let configured = self.local.clone().with_attributes(attributes.clone());
-        if description_bytes(&self.local) > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
+        if self.largest_description_bytes() > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
             // A description that does not fit in a datagram would also withhold the check from the other
             // nodes.
             let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
@@ -301,14 +367,14 @@ impl LocalNodeTracker {
             // The incarnation belongs to the node. So a restart of the daemon causes no event at other nodes.
             if incarnation != 0 && std::mem::replace(&mut self.local.incarnation, incarnation) != incarnation
             {
-                self.handle_end(true);
+                self.handle_end();
                 self.handle_start(self.draining());
-            } else if self.run != Run::Left {
+            } else {
                 // Only the connector had lost the node.
                 self.run = Run::Running;
             }
         } else {
-            self.handle_end(true);
+            self.handle_end();
         }
         self.refresh();
     }
@@ -326,7 +392,7 @@ impl LocalNodeTracker {
     /// Returns the local node for the failure detector, once its name and the result of its check are known.
     pub(super) fn description(&self) -> Option<Description> {
         // Before the first report of a connector, the incarnation of the node is unknown.
-        if matches!(self.check, CheckState::Pending { .. }) {
+        if self.is_pending() {
             return None;
         }
         let node =
@@ -339,7 +405,7 @@ impl LocalNodeTracker {
 
     /// Returns why the node is down.
     pub(crate) fn absence(&self) -> Option<Reason> {
-        if self.run == Run::Left {
+        if self.has_left {
             return Some(ReasonCode::Left.because("the node left"));
         }
         if self.is_frozen() {
@@ -360,10 +426,13 @@ impl LocalNodeTracker {
     }
 
     /// Returns the reason with which strategies are stopped when the daemon ends. The node leaves if it ends
-    /// with the daemon, drains, or fails its check.
+    /// with the daemon, is about to end, or fails its check.
     pub(crate) fn stop_reason(&self) -> StopReason {
         let ends_with_daemon = self.local.present && !self.outlives_daemon();
-        if ends_with_daemon || self.local.leaving || self.local.failure.is_some() {
+        // A held node stays visible with its reason. One with lasting connections would lose them by leaving, and makes
+        // no new ones while it drains.
+        let is_about_to_end = self.local.leaving && self.hold.is_none() && !self.has_lasting_connections();
+        if ends_with_daemon || is_about_to_end || self.local.failure.is_some() {
             StopReason::Leave
         } else {
             StopReason::Restart
@@ -372,20 +441,35 @@ impl LocalNodeTracker {
 
     /// Whether the application runs on without the daemon.
     fn outlives_daemon(&self) -> bool {
-        let stays =
-            |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.outlives_host);
-        self.is_checked_sidecar() || self.reports.values().any(stays)
+        self.is_checked_sidecar() || self.has_lasting_connections()
+    }
+
+    fn has_lasting_connections(&self) -> bool {
+        self.reports
+            .values()
+            .any(|report| matches!(report, LocalReport::Up(identity) if identity.outlives_host))
     }
 
     /// Whether a check shows that the application is a process of its own.
     fn is_checked_sidecar(&self) -> bool {
-        self.is_sidecar && self.check != CheckState::Unconfigured
+        self.is_sidecar && (self.check != CheckState::Unconfigured || !self.roles.is_empty())
+    }
+
+    /// Whether the node can't be announced yet, because a first result is missing.
+    fn is_pending(&self) -> bool {
+        matches!(self.check, CheckState::Pending { .. }) || self.awaits_role()
+    }
+
+    fn awaits_role(&self) -> bool {
+        self.roles.values().any(|state| *state == RoleState::Awaited)
     }
 
     /// Derives the fields of the local node that have several sources.
     fn refresh(&mut self) {
-        let is_pending = matches!(self.check, CheckState::Pending { .. });
-        self.local.present = (self.reports.is_empty() || self.is_up()) && !is_pending;
+        if !self.local.leaving {
+            self.sockets.clear();
+        }
+        self.local.present = (self.reports.is_empty() || self.is_up()) && !self.is_pending();
         self.local.failure = match &self.check {
             CheckState::Done(Err(reason)) => Some(reason.message().to_owned()),
             _ => None,
@@ -394,6 +478,18 @@ impl LocalNodeTracker {
         let kept = self.configured.iter().filter(|(key, _)| !self.overrides.contains_key(*key));
         let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
         self.local.attributes = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+
+        // Between two holders of a role, a leftover tag with its name would answer in their place.
+        if let Some(tags) = self.local.attributes.get_mut(TAGS_ATTRIBUTE) {
+            let is_role = |tag: &str| self.roles.keys().any(|role| role.eq_ignore_ascii_case(tag.trim()));
+            *tags = Vec::from_iter(tags.split(',').filter(|tag| !is_role(tag))).join(",");
+        }
+
+        let held = self.roles.iter().filter(|(_, state)| **state == RoleState::Held);
+        self.local.attributes.extend(roles_attribute(held.map(|(role, _)| role)));
+        self.local
+            .attributes
+            .extend(self.hold.clone().map(|reason| (MAINTENANCE_ATTRIBUTE.to_owned(), reason)));
     }
 
     fn is_frozen(&self) -> bool {
@@ -405,6 +501,11 @@ impl LocalNodeTracker {
     fn is_up(&self) -> bool {
         self.reports.values().any(|report| matches!(report, LocalReport::Up(_)))
     }
+}
+
+fn roles_attribute<'a>(roles: impl Iterator<Item = &'a String>) -> Option<(String, String)> {
+    let list = Vec::from_iter(roles.map(String::as_str)).join(",");
+    (!list.is_empty()).then(|| (ROLES_ATTRIBUTE.to_owned(), list))
 }
 
 /// Returns the incarnation of a node that starts at this time. It grows with each start, as far as the clock
@@ -514,7 +615,7 @@ mod tests {
 
     /// The connector can lose a node that runs on. Only another incarnation is a new start.
     #[test]
-    fn draining_and_attributes_end_with_a_new_incarnation() {
+    fn a_new_incarnation_ends_a_drain_and_keeps_the_attributes() {
         let mut tracker = tracker_with_connector();
         let changes = NodeUpdate::attributes([("role", Some("api"))]);
         tracker.update(changes).unwrap();
@@ -523,19 +624,47 @@ mod tests {
             tracker.on_report(A, LocalReport::Down("connection closed".into()));
             tracker.on_report(A, up("app@h", incarnation, true));
             let local = tracker.local();
-            assert_eq!((local.leaving, local.attributes.contains_key("role")), (is_kept, is_kept));
+            assert_eq!((local.leaving, local.attributes.contains_key("role")), (is_kept, true));
         }
     }
 
     #[test]
     fn a_command_that_passes_again_ends_draining_and_keeps_the_attributes() {
         let mut tracker = tracker();
-        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() });
+        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() }, true);
         tracker.update(NodeUpdate::attributes([("role", Some("api"))])).unwrap();
         tracker.update(NodeUpdate::draining(true)).unwrap();
-        tracker.handle_check(CheckEvent::Ended { is_certain: false });
-        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() });
+        tracker.handle_check(CheckEvent::Ended, true);
+        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() }, true);
         assert_eq!((tracker.local().leaving, tracker.local().attributes.len()), (false, 1));
+    }
+
+    #[test]
+    fn a_hold_outlasts_a_stop_hook_and_a_restart_of_the_application() {
+        let mut tracker = tracker();
+        assert!(
+            tracker.update(NodeUpdate::hold("new disks")).is_err(),
+            "an embedded daemon restores nothing"
+        );
+        tracker.set_sidecar();
+        tracker.handle_check(CheckEvent::Started { ends: None }, true);
+        tracker.update(NodeUpdate::hold("new disks")).unwrap();
+        tracker.update(NodeUpdate::draining(true)).unwrap();
+        tracker.handle_check(CheckEvent::Ended, true);
+        tracker.handle_check(CheckEvent::Started { ends: tracker.draining() }, true);
+        assert!(tracker.local().leaving);
+        assert_eq!(tracker.local().attributes["maintenance"], "new disks");
+
+        tracker.update(NodeUpdate::draining(false)).unwrap();
+        assert!(!tracker.local().leaving && tracker.local().attributes.is_empty());
+    }
+
+    #[test]
+    fn a_node_never_announces_a_tag_with_the_name_of_one_of_its_roles() {
+        let mut tracker = tracker();
+        tracker.update(NodeUpdate::attributes([("tags", Some("eu-1, Primary"))])).unwrap();
+        tracker.set_roles(["primary".to_owned()].iter());
+        assert_eq!(tracker.local().attributes["tags"], "eu-1");
     }
 
     #[test]

@@ -28,21 +28,22 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     pin::{Pin, pin},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use cluster_client::{Forgotten, NodeUpdate, UpdatedNode};
+use cluster_client::{Forgotten, NodeUpdate, SecretHolder, UpdatedNode};
 use cluster_core::{
     Explanation, Health, Membership, NodeName, Now,
     membership::{ConnectorId, ConnectorInput},
 };
 use cluster_sdk::{LocalNode, LocalReport, StopReason};
+use futures_util::future::Either;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
 pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
 use self::{
-    check::{Checker, passes_last_check},
+    check::{Checker, RoleChecker, RoleEvent, passes_last_check},
     diff::{ActiveState, RestartRequired},
     instance::{SupervisedInstance, health_for_exit},
     mailbox::{Drained, InstanceEvent},
@@ -67,13 +68,18 @@ pub use self::{
 };
 use crate::{
     clock,
+    config::CheckConfig,
     hooks::Hooks,
+    net::local_hosts,
     state::{EventWriter, Sources},
 };
 
 /// Explanation for a daemon that reaches no other member.
 pub(crate) const ISOLATED_HELP: &str =
     "no other member answers, so this machine may be cut off, or is the last survivor; check its network";
+
+/// Shortest time between two readings of this machine's addresses.
+const LOCAL_HOSTS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Requests to the controller. Each is answered through its channel.
 #[derive(Debug)]
@@ -84,6 +90,12 @@ pub(crate) enum Command {
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     /// Returns the versions of the daemons that the failure detector reaches.
     Versions(oneshot::Sender<BTreeMap<NodeName, String>>),
+    /// Asks the other daemons for their secrets: all of them if the survey `is_new`, otherwise those that haven't
+    /// answered. Returns the answers so far, and whether some are still awaited.
+    Secrets {
+        is_new: bool,
+        answer: oneshot::Sender<(Vec<SecretHolder>, bool)>,
+    },
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
     UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
     /// Reports whether the parent process has stopped sending keep-alives.
@@ -99,7 +111,7 @@ pub(crate) enum Command {
 /// Way in which the daemon ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// The node leaves if it ends with the daemon, drains, terminates, or fails a last check.
+    /// The node leaves if it ends with the daemon, is about to end, or fails a last check.
     Daemon,
     /// The node leaves in any case.
     Leave,
@@ -119,6 +131,9 @@ pub(crate) struct Controller {
     hooks: Hooks,
     detector: Option<FailureDetector>,
     checker: Option<Checker>,
+    role_checker: Option<RoleChecker>,
+    /// When to read this machine's addresses again.
+    local_hosts_due: Option<Instant>,
     /// Instances that are stopping and are not restarted, each with the time when the controller stops
     /// waiting for it.
     stopping: Vec<(SupervisedInstance, Instant)>,
@@ -153,6 +168,8 @@ impl Controller {
             hooks,
             detector,
             checker: None,
+            role_checker: None,
+            local_hosts_due: None,
             stopping: Vec::new(),
             published_local: LocalNode::default(),
             is_announced: false,
@@ -213,9 +230,13 @@ impl Controller {
                 () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = until(due) => self.on_timeout(),
-                Some(results) = async { Some(self.detector.as_mut()?.next().await) } => self.on_detector_results(results),
+                Some(input) = operations::roles_or_detector(&mut self.role_checker, &mut self.detector) => match input {
+                    Either::Left(event) => self.on_role_event(event),
+                    Either::Right(results) => self.on_detector_results(results),
+                },
                 Some(event) = async { self.checker.as_mut()?.next().await } => {
-                    self.ctx.local_node.handle_check(event);
+                    let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
+                    self.ctx.local_node.handle_check(event, is_configured);
                     self.publish_local_node(clock::now());
                 }
             }
@@ -242,6 +263,7 @@ impl Controller {
     pub(crate) fn restore(&mut self, desired: &DesiredState, restored: &Sources) {
         let now = clock::now();
         let sources = &desired.sources();
+        self.update_local_hosts(now);
         self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
         for (topology, source) in restored {
             if sources.get(topology).is_some_and(|now| now != source) {
@@ -257,6 +279,13 @@ impl Controller {
         }
         self.events.set_sources(sources);
         self.events.publish_restored(self.membership.snapshot());
+    }
+
+    fn update_local_hosts(&mut self, now: Now) {
+        if self.local_hosts_due <= Some(now.instant) {
+            self.local_hosts_due = Some(now.instant + LOCAL_HOSTS_INTERVAL);
+            self.membership.set_local_hosts(local_hosts(), now);
+        }
     }
 
     fn next_due(&self) -> Option<Instant> {
@@ -388,6 +417,23 @@ impl Controller {
         }
     }
 
+    fn on_role_event(&mut self, event: RoleEvent) {
+        let tracker = &mut self.ctx.local_node;
+        match event {
+            RoleEvent::Result { role, is_held } => tracker.handle_role(role, is_held),
+            // New checks replace those that began before the pause, and their first results bring the roles back.
+            RoleEvent::Paused => {
+                warn!("daemon was paused; its roles are withdrawn until they are checked again");
+                let configs = self.role_checker.take().map(|checker| checker.configs).unwrap_or_default();
+                self.role_checker = Some(RoleChecker::start(configs.clone(), |role| tracker.has_held(role)));
+                for role in configs.into_keys() {
+                    tracker.handle_role(role, false);
+                }
+            }
+        }
+        self.publish_local_node(clock::now());
+    }
+
     /// Handles the report of a connector about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport) {
         let now = clock::now();
@@ -398,7 +444,7 @@ impl Controller {
     /// Updates the membership and the plugins if the local node has changed.
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
-        self.membership.set_runtime_changes(tracker.runtime_attributes(), tracker.ended());
+        self.membership.set_local_state(tracker.state());
         if let Some(checker) = &self.checker {
             checker.set_draining(tracker.draining());
         }
@@ -485,6 +531,10 @@ impl Controller {
                 let _gone =
                     answer.send(self.detector.as_ref().map(FailureDetector::versions).unwrap_or_default());
             }
+            Command::Secrets { is_new, answer } => {
+                let survey = self.detector.as_mut().and_then(|detector| detector.survey_secrets(is_new));
+                let _gone = answer.send(survey.unwrap_or_default());
+            }
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name));
             }
@@ -527,11 +577,17 @@ impl Controller {
         })
     }
 
-    /// Removes a node from the topologies whose strategies do not report it any more.
+    /// Removes a node that is gone, here and at the other daemons.
     fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
         let now = clock::now();
         self.membership.explain(name, now)?;
         let topologies = self.membership.forget(name, now);
+        if !topologies.is_empty()
+            && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
+        {
+            detector.announce_forget(name);
+        }
+
         let after = self.membership.explain(name, now);
         let reported_by = after.into_iter().flat_map(|after| after.reported_by).map(|report| report.topology);
         Some(Forgotten { name: name.clone(), removed_from: topologies, reported_by: reported_by.collect() })
@@ -539,6 +595,7 @@ impl Controller {
 
     /// Carries out the effects of the membership and publishes its events, until there are none left.
     pub(crate) fn flush_outputs(&mut self) {
+        self.update_local_hosts(clock::now());
         self.ctx.local_node.set_monitored(self.membership.is_monitored());
         if self.published_local != *self.ctx.local_node.local() {
             self.publish_local_node(clock::now());

@@ -5,10 +5,15 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
 };
 use cluster_sdk::Operation;
+use futures_util::future::Either;
 use tracing::{info, warn};
 
 use super::{
-    Controller, FailureDetector, failure_detector::Results, instance::SupervisedInstance, spec::InstanceId,
+    Controller, FailureDetector,
+    check::{RoleChecker, RoleEvent},
+    failure_detector::Results,
+    instance::SupervisedInstance,
+    spec::InstanceId,
 };
 use crate::clock;
 
@@ -23,6 +28,13 @@ impl Controller {
         }
         for (topology, event) in results.seeds {
             self.membership.handle_seed_event(&topology, event, clock::now());
+        }
+        for name in results.forgotten {
+            if !self.membership.forget(&name, clock::now()).is_empty()
+                && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
+            {
+                detector.relay_forget(&name);
+            }
         }
         if let Some((node, hosts)) = results.unreachable_hosts
             && self.membership.set_unreachable_hosts(&node, &hosts, clock::now())
@@ -82,6 +94,20 @@ impl Controller {
             let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
             self.membership.handle_connector(connector, completed, clock::now());
         }
+    }
+}
+
+/// Waits for either, but looks at the roles first. After a pause, the detector must not answer the waiting pings with
+/// roles that may have moved.
+pub(super) async fn roles_or_detector(
+    roles: &mut Option<RoleChecker>,
+    detector: &mut Option<FailureDetector>,
+) -> Option<Either<RoleEvent, Results>> {
+    tokio::select! {
+        biased;
+        Some(event) = async { roles.as_mut()?.next().await } => Some(Either::Left(event)),
+        Some(results) = async { Some(detector.as_mut()?.next().await) } => Some(Either::Right(results)),
+        else => None,
     }
 }
 

@@ -47,6 +47,8 @@ const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct ConfigReloader {
     pub(crate) config: PathBuf,
+    /// Name of the node in that file, which only a restart can change.
+    pub(crate) node: Option<NodeName>,
     meters: Arc<Counters>,
     seen: Mutex<LastSeen>,
     /// Whether the last reload was refused.
@@ -124,10 +126,15 @@ struct ValidatedConfig {
 }
 
 impl ConfigReloader {
-    pub(crate) fn new(config: &Path, registry: Arc<PluginRegistry>, meters: Arc<Counters>) -> Self {
+    pub(crate) fn new(
+        config: &Path,
+        node: Option<NodeName>,
+        registry: Arc<PluginRegistry>,
+        meters: Arc<Counters>,
+    ) -> Self {
         let read = Fingerprint::new(config, &registry);
         let seen = Mutex::new(LastSeen { registry, read });
-        Self { config: config.to_owned(), meters, seen, refused: watch::Sender::new(false) }
+        Self { config: config.to_owned(), node, meters, seen, refused: watch::Sender::new(false) }
     }
 
     /// Returns the plugins of the active configuration.
@@ -194,6 +201,12 @@ impl ConfigReloader {
         let is_refused = outcome.is_err();
         self.refused.send_if_modified(|refused| std::mem::replace(refused, is_refused) != is_refused);
         outcome
+    }
+
+    /// Whether the files have changed since they were last read.
+    pub(crate) async fn is_outdated(&self) -> bool {
+        let seen = self.seen.lock().await;
+        seen.read != Fingerprint::new(&self.config, &seen.registry)
     }
 
     /// Returns a channel that contains whether the last reload was refused.

@@ -1,18 +1,10 @@
 //! Finds the endpoints of a service or of a node name, and resolves their addresses.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, SystemTime},
-};
+use std::{net::SocketAddr, time::Duration};
 
-use cluster_client::ServiceQuery;
-use cluster_core::{Member, NodeName, Snapshot};
+use cluster_core::{Instances, Member, NodeName, Now, Selected, Snapshot};
 
 use super::hosts::Hosts;
-use crate::{
-    endpoints::{Instances, Selected, select, service_names},
-    status::age,
-};
 
 /// Time for the first lookup of the host name of a member.
 const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -22,7 +14,7 @@ const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Directory<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) hosts: &'a Hosts,
-    pub(super) now: SystemTime,
+    pub(super) now: Now,
 }
 
 /// Result of a search.
@@ -43,13 +35,12 @@ pub(super) struct Instance<'a> {
 impl<'a> Directory<'a> {
     /// Finds the endpoints of `SERVICE` or `TAG.SERVICE`. A service whose own name has a dot takes precedence.
     pub(super) fn service(self, name: &str) -> Found<'a> {
-        let query = match name.rsplit_once('.') {
-            Some((tag, service)) if !service_names(self.snapshot).contains(name) => {
-                ServiceQuery::from(service).with_tag(tag)
+        self.find(match name.rsplit_once('.') {
+            Some((tag, service)) if !self.snapshot.services().contains(name) => {
+                Instances::Service { name: service, tag: Some(tag) }
             }
-            _ => name.into(),
-        };
-        self.find(Instances::Service(&query))
+            _ => Instances::Service { name, tag: None },
+        })
     }
 
     /// Finds the members whose name is this label, or begins with it before the `@`. In a label, each character other
@@ -66,9 +57,10 @@ impl<'a> Directory<'a> {
     /// Returns a number that changes with the endpoints of any service, and with their attributes.
     pub(super) fn fingerprint(self) -> u32 {
         let mut hash = crc32fast::Hasher::new();
-        for service in service_names(self.snapshot) {
-            let selected = select(self.snapshot, Instances::Service(&service.as_str().into()), self.now);
-            let Selected { endpoints, is_stale } = selected.unwrap_or_default();
+        for service in self.snapshot.services() {
+            let instances = Instances::Service { name: &service, tag: None };
+            let Selected { endpoints, is_stale, .. } =
+                Selected::new(self.snapshot, instances, self.now.instant).unwrap_or_default();
             for (member, addresses) in endpoints {
                 let addresses = self.hosts.resolve(&addresses);
                 hash.update(format!("{service} {is_stale} {addresses:?} {:?}", member.attributes).as_bytes());
@@ -78,7 +70,7 @@ impl<'a> Directory<'a> {
     }
 
     fn find(self, instances: Instances<'_>) -> Found<'a> {
-        let Ok(Selected { endpoints, .. }) = select(self.snapshot, instances, self.now) else {
+        let Ok(Selected { endpoints, .. }) = Selected::new(self.snapshot, instances, self.now.instant) else {
             return Found::Unknown;
         };
         let resolved =
@@ -86,7 +78,7 @@ impl<'a> Directory<'a> {
         let resolved = Vec::from_iter(resolved.filter(|instance| !instance.addresses.is_empty()));
         // An answer may lack a new member while its host name is resolved. An older member was in earlier answers.
         let is_missed = |member: &Member| {
-            age(member.since, self.now) >= FIRST_LOOKUP_MAX && self.hosts.is_awaited(member)
+            member.since + FIRST_LOOKUP_MAX <= self.now.wall && self.hosts.is_awaited(member)
         };
         if endpoints.is_empty() {
             Found::Nothing

@@ -139,7 +139,7 @@ impl Responder {
                     .serial
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
-                    .update(directory.fingerprint(), directory.now);
+                    .update(directory.fingerprint(), directory.now.wall);
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }

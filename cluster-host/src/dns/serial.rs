@@ -3,8 +3,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::status::age;
-
 /// The year 2020. `PgBouncer` needs a first serial below 2^31, which a Unix time exceeds in 2038.
 const EPOCH: Duration = Duration::from_hours(18_262 * 24);
 
@@ -18,7 +16,8 @@ pub(super) struct Serial {
 impl Serial {
     /// Returns the serial for the endpoints with this fingerprint. A second change within a second waits for the next one.
     pub(super) fn update(&mut self, fingerprint: u32, now: SystemTime) -> u32 {
-        let second = u32::try_from(age(SystemTime::UNIX_EPOCH + EPOCH, now).as_secs()).unwrap_or(u32::MAX);
+        let elapsed = now.duration_since(SystemTime::UNIX_EPOCH + EPOCH).unwrap_or_default();
+        let second = u32::try_from(elapsed.as_secs()).unwrap_or(u32::MAX);
         if self.value == 0 {
             self.value = second.max(1);
         } else if self.fingerprint != Some(fingerprint) && self.value != second {

@@ -120,7 +120,7 @@ impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         self.counters.serves_endpoints.store(true, Relaxed);
         let (_, snapshot) = self.log.snapshot();
-        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now().wall };
+        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now() };
         let (result, response) = self.responder.respond(query, transport, directory);
         self.counters.query(result);
         response

@@ -62,8 +62,8 @@ impl Zone {
     }
 
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
-        let directory =
-            Directory { snapshot: &self.snapshot, hosts: &self.hosts, now: std::time::UNIX_EPOCH + AGE };
+        let now = cluster_core::Now { wall: std::time::UNIX_EPOCH + AGE, ..crate::clock::now() };
+        let directory = Directory { snapshot: &self.snapshot, hosts: &self.hosts, now };
         self.responder
             .get_or_init(|| Responder::new("Consul.", 1_232).unwrap())
             .respond(query, transport, directory)
@@ -172,39 +172,21 @@ fn the_local_node_belongs_only_to_topologies_that_announce_or_list_it() {
 fn unknown_members_are_servfail_and_blank_no_other_service() {
     let mut zone = Zone::default();
     zone.add("web", "web@10.0.0.1", &[]);
-    zone.add_down("dead", "dead@10.0.0.2", ReasonCode::Unreachable);
     zone.add_down("failing", "failing@10.0.0.3", ReasonCode::CheckFailed);
-    zone.add("new", "new@10.0.0.4", &[]).state = MemberState::Discovered;
     zone.add("named", "named@unresolved.example", &[]);
     zone.topology("broken").answered = false;
     let ask = |zone: &Zone, services: &str| {
         let ask = |service| zone.ask(&format!("{service}.service.consul"), RecordType::A);
         Vec::from_iter(services.split(' ').map(ask)).join(" ")
     };
-    assert_eq!(ask(&zone, "web dead failing"), "10.0.0.1 NXDomain NXDomain");
-    assert_eq!(ask(&zone, "broken new named other"), "ServFail ServFail ServFail ServFail");
+    assert_eq!(ask(&zone, "web failing"), "10.0.0.1 NXDomain");
+    assert_eq!(ask(&zone, "broken named other"), "ServFail ServFail ServFail");
     zone.hosts.set("unresolved.example", vec![[10, 0, 0, 5].into()]);
     zone.topology("broken").answered = true;
-    zone.snapshot.members.remove("new@10.0.0.4");
     assert_eq!(ask(&zone, "broken named other"), "NXDomain 10.0.0.5 NXDomain");
 
-    // The network has just returned, and only some members have answered.
-    for name in Vec::from_iter(zone.snapshot.members.keys().cloned()) {
-        Arc::make_mut(&mut zone.snapshot.members[&name]).since += AGE;
-    }
-    zone.add_down("named", "second@10.0.0.6", ReasonCode::Unreachable);
-    assert_eq!(ask(&zone, "web dead named failing"), "10.0.0.1 10.0.0.2 ServFail NXDomain");
     zone.snapshot.is_isolated = true;
-    assert_eq!(ask(&zone, "failing other"), "ServFail ServFail");
-}
-
-#[test]
-fn a_member_that_drains_shows_that_the_daemon_has_a_network() {
-    let mut zone = Zone::default();
-    zone.add_down("web", "absent@10.0.0.1", ReasonCode::Unanswered);
-    assert_eq!(zone.ask("web.service.consul", RecordType::A), "ServFail");
-    zone.add("web", "draining@10.0.0.2", &[]).state = MemberState::Leaving;
-    assert_eq!(zone.ask("web.service.consul", RecordType::A), "NXDomain");
+    assert_eq!(ask(&zone, "failing other"), "NXDomain ServFail");
 }
 
 #[test]

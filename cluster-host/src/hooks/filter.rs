@@ -1,11 +1,11 @@
 //! The filters of a hook: kinds of events, topologies and names of nodes.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{collections::BTreeSet, time::Instant};
 
-use cluster_core::{Event, EventKind, Member, Snapshot, TopologyName};
+use cluster_core::{Event, EventKind, Member, Scope, Snapshot, TopologyName, Unknown};
 use wildmatch::WildMatch;
 
-use crate::{config::HookConfig, status::Unknown};
+use crate::config::HookConfig;
 
 /// An event must match each filter that is set.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl Filter {
 
     /// Returns why the members of the hook are unknown. While the hook `is_starting`, it needs an answer of each
     /// topology. Later, the local node is enough, because the last survivor must remove the others from its file.
-    pub(super) fn unknown(&self, snapshot: &Snapshot, is_starting: bool, now: SystemTime) -> Option<Unknown> {
+    pub(super) fn unknown(&self, snapshot: &Snapshot, is_starting: bool, now: Instant) -> Option<Unknown> {
         let is_named =
             |name: &TopologyName| self.topologies.as_ref().is_none_or(|it| it.contains(name.as_str()));
         let is_selected = |member: &&Member| {
@@ -42,7 +42,8 @@ impl Filter {
         let is_complete =
             snapshot.topologies.iter().all(|(name, it)| it.answered || !is_named(name) || has_member(name));
         let has_answer = members().any(Member::is_up) && (is_complete || !is_starting);
-        Unknown::of(snapshot, is_named, members(), has_answer, now)
+        let members = &Vec::from_iter(members());
+        Scope { members, has_answer, is_source: &is_named, may_match: &|_| false }.unknown(snapshot, now)
     }
 
     pub(super) fn matches(&self, event: &Event) -> bool {

@@ -195,7 +195,7 @@ impl Worker {
             }
             let ((cursor, snapshot), now) = (self.ctx.log.latest(), clock::now());
             let is_starting = self.started.is_some_and(|started| now.instant < started + FIRST_LIST_MAX);
-            let Some(unknown) = self.spec.filter.unknown(&snapshot, is_starting, now.wall) else {
+            let Some(unknown) = self.spec.filter.unknown(&snapshot, is_starting, now.instant) else {
                 self.subscription = self.ctx.log.subscribe(Start::After(cursor));
                 let reason =
                     if self.started.is_some() { "the hook has started" } else { "the members have changed" };

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::ExportKind;
@@ -61,6 +61,18 @@ impl Backend for HostHandle {
                     .collect(),
                 member_versions,
             }
+        })
+    }
+
+    fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
+        Box::pin(self.restart_risks())
+    }
+
+    fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
+        Box::pin(async {
+            // A second survey would discard the answers to the first.
+            let _turn = self.restart_risks.lock().await;
+            self.secrets().await
         })
     }
 

@@ -9,8 +9,7 @@ use std::{
 
 use cluster_client::NodeUpdate;
 use cluster_core::{
-    Epoch, EventLog, LogOptions, Member, MemberState, Membership, ReasonCode, Snapshot,
-    membership::MembershipOptions,
+    Epoch, EventLog, LogOptions, Member, MemberState, Membership, Snapshot, membership::MembershipOptions,
 };
 use cluster_plugin::PluginRegistry;
 use tokio::{
@@ -187,19 +186,23 @@ impl HostBuilder {
         let events = saved.into_event_writer(random.fork())?;
         let (commands, requests) = mpsc::channel(COMMANDS_MAX);
         let registry = Arc::new(registry);
-        let reloader = file
-            .map(|file| Arc::new(ConfigReloader::new(&file, Arc::clone(&registry), Arc::clone(&counters))));
+        let node = desired.config.node.as_ref().map(|node| node.name.clone());
+        let reloader = file.map(|file| {
+            Arc::new(ConfigReloader::new(&file, node, Arc::clone(&registry), Arc::clone(&counters)))
+        });
         let handle = HostHandle {
             log: events.log().clone(),
             status: Arc::clone(&ctx.status),
             commands,
             reloader,
             state: events.health(),
+            state_directory: events.directory().map(Arc::from),
             readiness: Arc::clone(&ctx.readiness),
             answers_due: now.instant + FIRST_ANSWER_MAX,
             counters,
             registry,
             api_counters: Arc::default(),
+            restart_risks: Arc::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);
@@ -306,12 +309,10 @@ impl SavedState {
         self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
     }
 
-    /// Returns the saved member of the local node, unless the node has left or its machine has rebooted since.
-    fn continued_node(&self) -> Option<&Member> {
-        let has_rebooted = self.state.as_ref().is_some_and(|state| !state.is_same_boot);
+    /// Returns the saved member of the local node. A machine that was cloned, or has a new address, is another node.
+    fn saved_node(&self, config: &Config) -> Option<&Member> {
         let member = self.snapshot().members.values().find(|member| member.is_self)?;
-        let has_left = member.reason_code() == Some(ReasonCode::Left);
-        (!has_left && !has_rebooted).then_some(member)
+        config.node.as_ref().is_none_or(|node| node.name == member.name).then_some(member)
     }
 
     /// Returns the local node at the start. An application that has outlasted its sidecar keeps its
@@ -323,12 +324,16 @@ impl SavedState {
         is_sidecar: bool,
         update: NodeUpdate,
     ) -> LocalNodeTracker {
-        let is_checked = desired.config.node.as_ref().is_some_and(|node| node.check.is_some());
-        let saved = self.continued_node();
-        let running = saved.filter(|member| matches!(member.state, MemberState::Up | MemberState::Leaving));
+        let node = desired.config.node.as_ref();
+        let is_checked = node.is_some_and(|node| node.check.is_some());
+        let is_same_boot = self.state.as_ref().is_none_or(|state| state.is_same_boot);
+        let saved = self.saved_node(&desired.config);
+        let continued = if is_same_boot { saved } else { None };
+        let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
         let outlasting = if desired.attaches() {
-            saved
-        } else if is_checked {
+            // The connector will report the incarnation, and only another one means that the node has restarted.
+            continued
+        } else if is_checked || node.is_some_and(|node| !node.roles.is_empty()) {
             running
         } else {
             None
@@ -341,7 +346,7 @@ impl SavedState {
         if is_sidecar {
             tracker.set_sidecar();
             if let Some(saved) = saved {
-                tracker.restore(saved);
+                tracker.restore(saved, is_same_boot);
             }
         }
         if is_checked {

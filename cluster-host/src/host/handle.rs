@@ -3,18 +3,25 @@
 use std::{
     collections::BTreeMap,
     io,
+    path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use cluster_client::{Endpoints, Forgotten, Hook, NodeUpdate, ServiceQuery, Topology, UpdatedNode};
+use cluster_client::{
+    Endpoints, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+};
 #[cfg(test)]
 use cluster_core::{Epoch, LogOptions};
-use cluster_core::{Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName};
+use cluster_core::{
+    Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName, Unknown,
+};
 use cluster_plugin::PluginRegistry;
 use futures_util::{StreamExt as _, stream::BoxStream};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tracing::{info, warn};
 
+use super::restart_risks;
 use crate::{
     api::ApiCounters,
     clock,
@@ -24,7 +31,7 @@ use crate::{
     },
     endpoints,
     state::StateHealthHandle,
-    status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready, Unknown},
+    status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
 /// Maximum length of [`Topology::unwatched`].
@@ -32,6 +39,9 @@ const UNWATCHED_MAX: usize = 50;
 
 /// Time between two checks whether each topology has answered, or a member is confirmed.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
+/// Number of times that a daemon is asked for its secrets.
+const SURVEY_ROUNDS: u32 = 10;
+const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last
 /// state.
@@ -69,6 +79,7 @@ pub struct HostHandle {
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) reloader: Option<Arc<ConfigReloader>>,
     pub(super) state: StateHealthHandle,
+    pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
     /// End of the time for the first answer of each topology.
     pub(super) answers_due: Instant,
@@ -76,6 +87,8 @@ pub struct HostHandle {
     /// Plugins of a host without a configuration file.
     pub(super) registry: Arc<PluginRegistry>,
     pub(super) api_counters: Arc<ApiCounters>,
+    /// Result of the last search for restart risks.
+    pub(super) restart_risks: Arc<Mutex<Vec<RestartRisk>>>,
 }
 
 impl HostHandle {
@@ -324,6 +337,48 @@ impl HostHandle {
         reloader.dry_run(&self.commands, &self.log, self.node()).await
     }
 
+    /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers.
+    pub(super) async fn secrets(&self) -> Vec<SecretHolder> {
+        let mut round = 0;
+        loop {
+            let survey = self.request(|answer| Command::Secrets { is_new: round == 0, answer }).await;
+            let (holders, is_waiting) = survey.unwrap_or_default();
+            if !is_waiting || round == SURVEY_ROUNDS {
+                return holders;
+            }
+            tokio::time::sleep(SURVEY_INTERVAL).await;
+            round += 1;
+        }
+    }
+
+    /// Finds out why a restart would not give back the same cluster. It also logs new risks, and updates the metric.
+    pub(crate) async fn restart_risks(&self) -> Vec<RestartRisk> {
+        let mut known = self.restart_risks.lock().await;
+        let mut risks = Vec::from_iter(restart_risks::of_state(
+            &self.state.get(),
+            self.state_directory.as_deref(),
+            &self.members(),
+        ));
+        if let Some(reloader) = &self.reloader {
+            let files = restart_risks::of_files(reloader).await;
+            // The survey costs two datagrams for each daemon, so it only runs during a rotation.
+            if files.as_ref().is_ok_and(|secrets| *secrets > 1) {
+                risks.extend(restart_risks::of_rotation(&self.secrets().await));
+            }
+            risks.extend(files.err());
+        }
+
+        for risk in risks.iter().filter(|risk| !known.contains(risk)) {
+            warn!(err = risk.reason, help = risk.help, "a restart would not give back this cluster");
+        }
+        if risks.is_empty() && !known.is_empty() {
+            info!("a restart is safe again");
+        }
+        self.counters.is_restart_at_risk.store(!risks.is_empty(), Relaxed);
+        known.clone_from(&risks);
+        risks
+    }
+
     /// Returns a channel with the outcome of the last reload: `true` if it was refused. `None` without a
     /// configuration file.
     pub(crate) fn reload_refused(&self) -> Option<watch::Receiver<bool>> {
@@ -348,6 +403,7 @@ impl HostHandle {
         let log = EventLog::new(options, Snapshot::default());
         Self {
             state: StateHealthHandle::default(),
+            state_directory: None,
             log,
             status: Arc::default(),
             commands,
@@ -357,6 +413,7 @@ impl HostHandle {
             counters: Arc::new(Counters::new(clock::now().wall, "")),
             registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),
+            restart_risks: Arc::default(),
         }
     }
 }

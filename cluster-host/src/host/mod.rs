@@ -3,6 +3,7 @@
 mod api_backend;
 mod builder;
 mod handle;
+mod restart_risks;
 pub(crate) mod systemd;
 
 use std::io;

@@ -1,6 +1,6 @@
 //! Chooses the address of this machine that other machines use.
 
-use std::{fmt, net::IpAddr};
+use std::{collections::BTreeSet, fmt, net::IpAddr};
 
 use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrStorage};
@@ -47,7 +47,8 @@ impl InterfaceAddress {
         candidates
     }
 
-    fn matches(&self, selector: Option<&str>) -> bool {
+    /// Whether a selector accepts this address. Without one, any address will do that other machines may use.
+    pub(crate) fn matches(&self, selector: Option<&str>) -> bool {
         let ip = self.address.addr();
         let is_usual = matches!(ip, IpAddr::V4(ip) if !ip.is_link_local());
         let Some(selector) = selector else { return is_usual && !ip.is_loopback() && !self.is_local() };
@@ -71,6 +72,14 @@ impl InterfaceAddress {
             && self.interface.split(':').next() == Some(&primary.interface)
             && primary.address.contains(&ip)
     }
+}
+
+/// Returns the host names and addresses by which node names may refer to this machine, apart from loopback.
+pub(crate) fn local_hosts() -> BTreeSet<String> {
+    // Every machine with Docker has 172.17.0.1.
+    let addresses = InterfaceAddress::all().into_iter().filter(|address| !address.is_local());
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    addresses.map(|it| it.address.addr().to_string()).chain([name]).collect()
 }
 
 impl fmt::Display for InterfaceAddress {

@@ -1,7 +1,6 @@
 //! Addresses, listening sockets, TLS, and the credentials of clients.
 
 mod access;
-mod address;
 mod bearer_token;
 #[cfg(feature = "cli")]
 mod client_credentials;
@@ -19,6 +18,8 @@ mod tls;
 mod tls_client;
 mod tls_config;
 
+pub(crate) use cluster_core::{host_and_port, is_loopback_host, with_port};
+
 #[cfg(feature = "cli")]
 pub(crate) use self::client_credentials::CredentialFiles;
 #[cfg(not(feature = "tls"))]
@@ -27,8 +28,7 @@ pub(crate) use self::tls::TlsClient;
 pub(crate) use self::tls_client::TlsClient;
 pub(crate) use self::{
     access::Access,
-    address::{host_and_port, is_loopback_host, with_port},
-    interfaces::InterfaceAddress,
+    interfaces::{InterfaceAddress, local_hosts},
     listener::ListeningSocket,
     neighbor_table::neighbor_table_warning,
     socket::Socket,

@@ -306,8 +306,9 @@ impl StateReader<'_> {
         if header.cluster != self.key.cluster {
             return Err(wrong_key("cluster", &header.cluster, &self.key.cluster));
         }
+        // Another host is allowed, because a machine that was cloned or got a new address must still start.
         if let (Some(found), Some(configured)) = (&header.node, &self.key.node)
-            && found != configured.as_str()
+            && found.split('@').next() != configured.as_str().split('@').next()
         {
             return Err(wrong_key("node", found, configured.as_str()));
         }

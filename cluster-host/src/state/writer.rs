@@ -101,7 +101,7 @@ impl EventWriter {
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
         let Snapshot { topologies, unconfirmed, unwatched, is_isolated, .. } = &self.latest;
         if events.is_empty()
-            && self.latest.recovering == snapshot.recovering
+            && self.latest.reach == snapshot.reach
             && (topologies, unconfirmed, unwatched, is_isolated)
                 == (&snapshot.topologies, &snapshot.unconfirmed, &snapshot.unwatched, &snapshot.is_isolated)
         {

@@ -89,6 +89,8 @@ pub struct Counters {
     reloads_refused: AtomicU64,
     /// Whether the last reload was refused.
     pub(crate) is_refused: AtomicBool,
+    /// Whether the last search for restart risks found any.
+    pub(crate) is_restart_at_risk: AtomicBool,
     lists: Mutex<Lists>,
 }
 
@@ -124,6 +126,7 @@ impl Counters {
             reloads_applied: AtomicU64::new(0),
             reloads_refused: AtomicU64::new(0),
             is_refused: AtomicBool::new(false),
+            is_restart_at_risk: AtomicBool::new(false),
             lists: Mutex::default(),
         }
     }

@@ -7,7 +7,6 @@ mod readiness;
 #[cfg(any(feature = "cli", feature = "metrics"))]
 mod services;
 mod topologies;
-mod unknown;
 
 #[cfg(any(feature = "cli", feature = "metrics"))]
 pub(crate) use self::services::by_service;
@@ -15,12 +14,10 @@ pub use self::{
     counters::Counters,
     plugins::PluginUse,
     readiness::{NotReady, Ready},
-    unknown::Unknown,
 };
 pub(crate) use self::{
     hooks::HookStatuses,
     plugins::plugin_list,
     readiness::{ReadinessCheck, ReadinessInputs},
     topologies::{HostStatus, TopologyStats},
-    unknown::{age, is_lost_with, is_undescribed},
 };

@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_core::Member;
-
-use crate::config::SERVICE_ATTRIBUTE;
+use cluster_core::{Member, SERVICE_ATTRIBUTE};
 
 /// Groups the members by their attribute `service`. As in DNS, the case of a name does not matter.
 pub(crate) fn by_service<'a>(

@@ -84,7 +84,9 @@ fn in_words(text: &str) -> String {
         // The string may be a header with a secret.
         return "expected a table, found a string".to_owned();
     }
-    let hint = if is_quoted_needlessly(found, &expected) { ": write it without quotes" } else { "" };
+    // The string may have come from a variable, which can't be written without quotes.
+    let hint =
+        if is_quoted_needlessly(found, &expected) { ": write the value itself, without quotes" } else { "" };
     format!("expected {expected}, found {}{hint}", found_in_words(found))
 }
 

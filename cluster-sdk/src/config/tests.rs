@@ -159,8 +159,8 @@ fn all_errors_are_returned() {
             tls.cert: expected a string, found 1
             tls.sa: unknown key; possible: `ca`, `cert`
             tls.ca: missing: this key is required (file with the CA certificate)
-            verbose: expected true or false, found string "true": write it without quotes
-            weights.a: expected a number, found string "1.5": write it without quotes
+            verbose: expected true or false, found string "true": write the value itself, without quotes
+            weights.a: expected a number, found string "1.5": write the value itself, without quotes
             weights."b c": expected a number, found string "x"
         "#]],
     );
@@ -189,7 +189,7 @@ fn errors_describe_the_allowed_values() {
     };
     expect![[r#"
         port: expected a whole number from 0 to 65535, found -1
-        port: expected a whole number from 0 to 65535, found string "45892": write it without quotes
+        port: expected a whole number from 0 to 65535, found string "45892": write the value itself, without quotes
         port: expected a whole number from 0 to 65535, found 70000
         port: expected a whole number from 0 to 65535, found 1.5
         port: expected a whole number from 0 to 65535, found a list

@@ -217,15 +217,16 @@ impl Observer<'_> {
             ),
             (StrategyKind::Gossip, Format::Plain) => (
                 format!("heartbeats of {from} are not encrypted, but this topology has a secret"),
-                "set the same secret there",
+                "if it belongs to this cluster, set the same secret there; otherwise give each cluster its own `port`",
             ),
             (StrategyKind::Gossip, Format::Encrypted) if self.config.secret.is_empty() => (
                 format!("heartbeats of {from} are encrypted, but this topology has no secret"),
-                "set the same secret here",
+                "if it belongs to this cluster, set the same secret here; otherwise give each cluster its own `port`",
             ),
             _ => (
                 format!("heartbeats of {from} are protected with another secret"),
-                "give all nodes the same secret; also compare the line breaks in the files",
+                "if it belongs to another cluster, such as staging, keep the secrets apart and give each cluster its own \
+                 `port`; otherwise give it the same secret, and compare the line breaks in the files",
             ),
         };
         self.add("secret", message, help, true);

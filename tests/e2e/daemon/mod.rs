@@ -2,6 +2,7 @@
 
 mod hooks;
 mod reload;
+mod restarts;
 mod saved_state;
 mod sd_notify;
 mod shutdown;

@@ -81,7 +81,7 @@ fn a_restart_of_the_daemon_of_a_healthy_application_changes_nothing() {
 }
 
 #[test]
-fn a_healthy_node_leaves_if_it_drains_or_receives_sigquit_and_returns_as_a_new_start() {
+fn a_healthy_node_leaves_if_it_drains_or_receives_sigquit_and_returns_as_it_was() {
     for signal in [Signal::TERM, Signal::QUIT] {
         let mut pair = Pair::start("1h");
         let first = pair.observer.view().incarnation(B);
@@ -92,7 +92,7 @@ fn a_healthy_node_leaves_if_it_drains_or_receives_sigquit_and_returns_as_a_new_s
         pair.sidecar.signal(signal);
         pair.wait_left();
         pair.sidecar.restart_with_state();
-        pair.wait_member("up", &json!({}));
+        pair.wait_member(if signal == Signal::TERM { "leaving" } else { "up" }, &json!({ "role": "api" }));
         assert!(pair.observer.view().incarnation(B) > first);
     }
 }
@@ -115,7 +115,7 @@ fn draining_outlasts_a_crash_of_the_daemon_and_ends_with_a_new_start_of_the_appl
     pair.sidecar.cli("drain");
     pair.sidecar.cli("attributes role=new");
     pair.application = Some(test_support::listen(pair.port));
-    pair.wait_member("up", &json!({ "role": "new" }));
+    pair.wait_member("up", &json!({ "role": "new", "zone": "a" }));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
     pair.sidecar.kill();
     pair.application = Some(test_support::listen(pair.port));
     pair.sidecar.restart_with_state();
-    pair.wait_member("up", &json!({}));
+    pair.wait_member("up", &json!({ "role": "old" }));
 }
 
 #[test]

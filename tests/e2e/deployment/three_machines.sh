@@ -63,11 +63,13 @@ prints 'Permission denied' on 1 $application cat /etc/cluster-host/secret
 # The socket and the port work together.
 for machine in 1 2 3; do on $machine $application cluster-host drain --instance api; done
 await 'api +down +0 of 3.*\nweb +up +3 of 3' on 2 $application cluster-host services --api 127.0.0.1:4444
-prints 'cluster_service_instances\{cluster="default",service="api",state="up"\} 0' on 2 curl --silent 127.0.0.1:4444/metrics
+prints 'cluster_service_instances\{cluster="production",service="api",state="up"\} 0' on 2 curl --silent 127.0.0.1:4444/metrics
 
 on 3 ip address add 192.0.2.3/24 dev eth0
+sed '/unicast/d' <<<"$file" >/mnt/multicast.toml
 prints 'several addresses: 10.0.0.3 on eth0, 192.0.2.3 on eth0; .*interface = "10.0.0.0/24"' \
-    on 3 cluster-host check --config /etc/cluster-host/cluster.toml
+    on 3 cluster-host check --config /mnt/multicast.toml
+on 3 cluster-host check --config /etc/cluster-host/cluster.toml
 
 sed 's/lan/api/; s/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
 prints 'is the same node as in cluster.toml' on 1 cluster-host check --config /etc/cluster-host/copy.toml

@@ -62,7 +62,7 @@ fn a_node_is_up_only_while_its_check_passes() {
 }
 
 #[test]
-fn draining_and_attributes_outlast_a_reload_and_a_crash_and_end_with_a_leave() {
+fn a_drain_and_attributes_survive_a_reload_a_crash_and_a_clean_restart() {
     let plugins = Plugins::with(&[GOSSIP]);
     let [first, mut second] = start(&plugins, "attributes = { zone = \"a\", role = \"none\" }");
     second.wait_up(&[A, B]);
@@ -94,8 +94,9 @@ fn draining_and_attributes_outlast_a_reload_and_a_crash_and_end_with_a_leave() {
     wait("leaving", json!({ "role": "api", "zone": "b" }));
 
     second.terminate();
+    first.wait_up(&[A]);
     second.restart_with_state();
-    wait("up", json!({ "role": "none", "zone": "b" }));
+    wait("leaving", json!({ "role": "api", "zone": "b" }));
 }
 
 #[test]
@@ -135,6 +136,8 @@ fn invalid_requests_are_errors_and_change_nothing() {
         ),
         (json!({ "attributes": { "a": "1", ".leaving": "" } }), "start with a dot"),
         (json!({ "attributes": { "a": 1 } }), "expected a string"),
+        (json!({ "attributes": { "roles": "primary" } }), "the daemon sets this attribute"),
+        (json!({ "draining": false, "hold": "disks" }), "remove `draining`"),
         (json!({ "drain": true }), "unknown field `drain`"),
     ] {
         let response =

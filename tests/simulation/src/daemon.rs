@@ -337,7 +337,7 @@ impl Daemon {
                     }
                 }
                 Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
-                Output::Suspicion(..) => {}
+                Output::Suspicion(..) | Output::Forget(_) => {}
                 Output::Observed(name, observation) => {
                     self.rules.handle_observation(&name, &observation);
                     let topologies =

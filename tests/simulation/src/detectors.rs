@@ -589,7 +589,7 @@ impl Detectors {
                         liveness: observation.liveness(),
                     });
                 }
-                Output::Observed(..) | Output::Suspicion(..) => {}
+                Output::Observed(..) | Output::Suspicion(..) | Output::Forget(_) => {}
             }
         }
         let Simulated { detector, guard, .. } = &self.nodes[node];

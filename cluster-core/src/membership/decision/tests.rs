@@ -311,5 +311,5 @@ impl Values {
 
 fn services() -> impl Iterator<Item = Service<'static>> {
     let all = [Readiness::Ready, Readiness::NotReady, Readiness::Leaving, Readiness::Left].into_iter();
-    all.flat_map(|readiness| [None, FAILURE].map(|failure| Service { readiness, failure }))
+    all.flat_map(|readiness| [None, FAILURE].map(|failure| Service { readiness, failure, maintenance: None }))
 }

@@ -13,20 +13,16 @@ mod topology_view;
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
-use cluster_core::{Health, MemberState, MissingCause, MissingNode, Snapshot};
+use cluster_core::{
+    Health, Instances, MAINTENANCE_ATTRIBUTE, MemberState, MissingCause, MissingNode, Selected, Snapshot,
+};
 
 use self::{
     exposition::{Exposition, float},
     topology_view::{StateCounts, TopologyGauges},
 };
 use super::Backend;
-use crate::{
-    clock,
-    endpoints::{Instances, select, service_names},
-    platform::resident_bytes,
-    state::StateHealth,
-    status::by_service,
-};
+use crate::{clock, platform::resident_bytes, state::StateHealth, status::by_service};
 
 /// Content type of [`exposition`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -128,6 +124,11 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "1 if the last reload was rejected, and the previous configuration stays active.",
         [([], flag(refused))],
     );
+    metrics.gauge(
+        "cluster_restart_at_risk",
+        "1 if a restart of the daemon would fail, or would not give back the same cluster.",
+        [([], flag(counters.is_restart_at_risk.load(Relaxed)))],
+    );
 }
 
 fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snapshot) {
@@ -135,6 +136,12 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
+    let is_held = node.as_ref().is_some_and(|node| node.attributes.get(MAINTENANCE_ATTRIBUTE).is_some());
+    metrics.gauge(
+        "cluster_local_node_held",
+        "1 if the local node is held for maintenance.",
+        [([], flag(is_held))],
+    );
     let is_up = node.map(|node| ([], flag(node.state == MemberState::Up)));
     metrics.gauge(
         "cluster_local_node_up",
@@ -164,9 +171,9 @@ fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snap
         }
     }
     metrics.gauge("cluster_service_instances", "Members with the attribute service, by state.", samples);
-    let names = service_names(snapshot);
+    let names = snapshot.services();
     let samples = names.iter().take(TOPOLOGIES_MAX).map(|name| {
-        let selected = select(snapshot, Instances::Service(&name.as_str().into()), clock::now().wall);
+        let selected = Selected::new(snapshot, Instances::Service { name, tag: None }, clock::now().instant);
         ([("cluster", cluster), ("service", name.as_str())], flag(selected.map_or(true, |it| it.is_stale)))
     });
     metrics.gauge(
@@ -270,7 +277,8 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
     for topology in topologies {
         let named = topology.counters.iter().filter(|(name, _)| is_name(name));
         for (name, count) in named {
-            let result = if topology.strategy == "gossip" { name.strip_prefix(DATAGRAMS) } else { None };
+            let is_gossip = ["gossip", "authenticated_gossip"].contains(&topology.strategy.as_str());
+            let result = if is_gossip { name.strip_prefix(DATAGRAMS) } else { None };
             let (list, label) = match result {
                 Some(result) => (&mut datagrams, ("result", result)),
                 None => (&mut others, ("counter", name.as_str())),
@@ -280,7 +288,7 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
     }
     metrics.counter(
         "cluster_gossip_datagrams_total",
-        "Datagrams that the strategy gossip received, by result.",
+        "Datagrams that a gossip strategy received, by result.",
         datagrams,
     );
     metrics.counter("cluster_plugin_counts_total", "Counters of plugins.", others);

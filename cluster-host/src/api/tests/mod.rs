@@ -266,7 +266,7 @@ async fn forget_returns_the_topologies_that_removed_the_node() {
         refusals = refusals + &status(&refused).to_string() + ": " + &refused.to_string() + "\n";
     }
     expect![[r#"
-        409: n2@h cannot be removed: still reported by gossip; remove it from the source of the strategy
+        409: n2@h cannot be removed: still reported by gossip; stop its daemon, or remove it from the source of the strategy
         409: a@h is the local node and cannot be removed
         404: node n3@h is unknown
         400: node name "n3" is not of the form name@host

@@ -153,7 +153,7 @@ fn paths(schemas: &mut Schemas) -> Value {
         schemas.operation("explain", "Explain why a node is, or is not, in the cluster.", &name, &content);
     let content = schemas.json::<Forgotten>();
     paths["/v1/members/{name}/forget"]["post"] =
-        schemas.operation("forget", "Remove a node that no strategy reports any more.", &name, &content);
+        schemas.operation("forget", "Remove a node that is gone from all daemons.", &name, &content);
     paths["/v1/endpoints/{service}"]["get"] = endpoints(schemas);
     paths["/v1/events"]["get"] = events(schemas);
     let content = schemas.json::<Topologies>();
@@ -165,6 +165,20 @@ fn paths(schemas: &mut Schemas) -> Value {
     );
     let content = schemas.json::<Daemon>();
     paths["/v1/daemon"]["get"] = schemas.operation("daemon", "Show versions and files.", &none, &content);
+    let content = schemas.json::<Vec<cluster_client::RestartRisk>>();
+    paths["/v1/restart-risks"]["get"] = schemas.operation(
+        "restart_risks",
+        "List the reasons why a restart would not give back the same cluster.",
+        &none,
+        &content,
+    );
+    let content = schemas.json::<Vec<cluster_client::SecretHolder>>();
+    paths["/v1/secrets"]["get"] = schemas.operation(
+        "secrets",
+        "Ask the members and watchers which secrets they hold.",
+        &none,
+        &content,
+    );
     let content = schemas.json::<Hooks>();
     paths["/v1/hooks"]["get"] =
         schemas.operation("hooks", "List the hooks with their positions.", &none, &content);

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_client::{Client, Error as ClientError, Members, Reload, Topology};
+use cluster_client::{Client, Error as ClientError, Members, Reload, RestartRisk, SecretHolder, Topology};
 use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName, Obstacle, Reason,
-    ReasonCode, TopologyName,
+    ConnectionDetails, ConnectionState, Explanation, Health, MAINTENANCE_ATTRIBUTE, Member, MemberState,
+    NodeName, Obstacle, Reason, ReasonCode, TopologyName,
 };
 use cluster_sdk::Check;
 
@@ -15,6 +15,7 @@ use super::{
     report::{Phase, Report, Subject},
 };
 use crate::{
+    cli::output::few,
     config::{FailureDetectorConfig, LoadedConfig},
     net::{host_and_port, neighbor_table_warning},
 };
@@ -48,6 +49,8 @@ pub(super) struct DaemonState {
     obstacles: Option<Vec<Obstacle>>,
     /// Result of a dry run of a reload.
     reload: Result<Reload, ClientError>,
+    restart_risks: Vec<RestartRisk>,
+    secrets: Vec<SecretHolder>,
 }
 
 impl Daemon {
@@ -143,7 +146,7 @@ impl Daemon {
         let Some(state) = self.state() else { return };
         add(Check::pass("daemon", format!("it responds at {}", state.address)));
         add(state.check_local_node());
-        for check in state.check_disconnect() {
+        for check in state.check_disconnect().into_iter().chain(state.check_secrets()) {
             add(check);
         }
         for (name, topology) in &state.topologies {
@@ -183,7 +186,10 @@ impl Daemon {
             Self::Running(state) => {
                 add(state.check_config(loaded));
                 add(state.check_local_node());
-                for check in state.check_disconnect() {
+                for risk in &state.restart_risks {
+                    add(Check::fail("restart", &risk.reason, &risk.help));
+                }
+                for check in state.check_disconnect().into_iter().chain(state.check_secrets()) {
                     add(check);
                 }
                 if let Some(config) = &loaded.config.failure_detector {
@@ -227,6 +233,9 @@ impl DaemonState {
             explanations,
             obstacles,
             reload,
+            // During an upgrade, the running daemon may be too old for these.
+            restart_risks: client.restart_risks().await.unwrap_or_default(),
+            secrets: client.secrets().await.unwrap_or_default(),
         })
     }
 
@@ -293,6 +302,21 @@ impl DaemonState {
         isolated.into_iter().chain(crowded).chain(checks).collect()
     }
 
+    /// Finds an unfinished rotation. Daemons that don't answer have their own checks.
+    fn check_secrets(&self) -> Option<Check> {
+        let own = &self.secrets.first()?.secrets;
+        let differing = self.secrets.iter().filter(|it| !it.secrets.is_empty() && it.secrets != *own);
+        let names = Vec::from_iter(differing.map(|holder| holder.daemon.as_str()));
+        (!names.is_empty()).then(|| {
+            let details = format!("other secrets than this daemon's are in use at {}", few(&names));
+            Check::warn(
+                "secrets",
+                details,
+                "run 'cluster-host secrets', and finish this step of the rotation",
+            )
+        })
+    }
+
     /// Checks that `disconnect_after` is in effect, if it is set.
     fn check_disconnect(&self) -> Vec<Check> {
         const NAME: &str = "disconnect_after";
@@ -324,10 +348,14 @@ impl DaemonState {
             );
         }
         if node.state == MemberState::Leaving {
+            let details = match node.attributes.get(MAINTENANCE_ATTRIBUTE) {
+                Some(reason) => format!("{} is held for maintenance: {reason}", node.name),
+                None => format!("{} is draining", node.name),
+            };
             return Check::warn(
                 "local node",
-                format!("{} is draining", node.name),
-                "run 'cluster-host drain --cancel'",
+                details,
+                "when it should serve again, run 'cluster-host drain --cancel'",
             );
         }
         let reason = node.reason.as_ref().map_or("no reason given", Reason::message);

@@ -184,7 +184,7 @@ impl Cause {
             ),
             Self::OtherSecret => (
                 "its port is open, but the daemon does not answer".to_owned(),
-                "unless its daemon is frozen, give it the same `secret` and the same `cluster`".to_owned(),
+                "if it belongs to this cluster and its daemon isn't frozen, give it the same `secret` and the same `cluster`".to_owned(),
             ),
             Self::Rejected => ("a firewall rejects the packets".to_owned(), allow("UDP and TCP")),
             Self::Silent => (

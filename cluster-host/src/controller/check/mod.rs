@@ -2,26 +2,28 @@
 
 mod http;
 mod keep_alive;
+mod once;
+mod roles;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io::{self, ErrorKind},
     time::Duration,
 };
 
 use anyhow::anyhow;
 use cluster_core::{Reason, ReasonCode};
-use cluster_sdk::{Environment, process::Command};
 use tokio::{
-    net::TcpStream,
     sync::{mpsc, watch},
     task::{JoinSet, spawn_blocking},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
+pub(super) use self::roles::{RoleChecker, RoleEvent};
 use self::{
     http::{HttpCheck, StatusError},
     keep_alive::KeepAlive,
+    once::check_once,
 };
 use crate::{config::CheckConfig, platform};
 
@@ -44,9 +46,10 @@ pub(super) type CheckResult = Result<(), Reason>;
 pub(super) enum CheckEvent {
     /// The first result, or a change of it.
     Result(CheckResult),
-    /// The application has ended. Only a refused connection makes the time of that `is_certain`. The failure of
-    /// a command may have other causes, and a new socket is found only when the next start already runs.
-    Ended { is_certain: bool },
+    /// The application has ended: it refuses connections, its command fails, or it has a new socket.
+    Ended,
+    /// The draining application listens with these sockets.
+    Sockets(BTreeSet<u64>),
     /// The check passes for the first time, or after the end of the application. `ends` is the draining that
     /// began before this start.
     Started { ends: Draining },
@@ -55,10 +58,21 @@ pub(super) enum CheckEvent {
 /// Number of the last request to drain, while the node drains.
 pub(super) type Draining = Option<u64>;
 
+/// What a check has to know about the application when it starts.
+#[derive(Debug)]
+pub(super) struct Application {
+    /// Whether it counts as passing. If not, the first failure counts.
+    pub(super) has_passed: bool,
+    pub(super) draining: Draining,
+    /// Sockets with which it listened while it drained.
+    pub(super) sockets: BTreeSet<u64>,
+}
+
 /// A running check. It ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Checker {
     pub(super) config: CheckConfig,
+    pub(super) port: Option<u16>,
     events: mpsc::Receiver<CheckEvent>,
     draining: watch::Sender<Draining>,
     _task: JoinSet<Option<()>>,
@@ -72,13 +86,13 @@ struct Failure {
 }
 
 impl Checker {
-    /// Starts the check. Unless the application `has_passed` before, the first failure counts.
-    pub(super) fn start(config: CheckConfig, has_passed: bool, draining: Draining) -> Self {
+    /// Starts the check. While the node drains, it also watches the sockets at the application's `port`.
+    pub(super) fn start(config: CheckConfig, port: Option<u16>, application: Application) -> Self {
         let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
-        let (draining, receiver) = watch::channel(draining);
-        task.spawn(repeat(config.clone(), has_passed, receiver, sender));
-        Self { config, events, draining, _task: task }
+        let (draining, receiver) = watch::channel(application.draining);
+        task.spawn(repeat(config.clone(), port, application, receiver, sender));
+        Self { config, port, events, draining, _task: task }
     }
 
     /// Follows the draining of the node. Each request causes a check, which shows the start that it is about.
@@ -96,18 +110,14 @@ impl Checker {
 pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
     sleep(LAST_CHECK_DELAY).await;
     let mut http = HttpCheck::new(config);
-    let check = async {
-        match &mut http {
-            Some(http) => http.get(false).await.map(drop),
-            None => check_without_http(config).await,
-        }
-    };
+    let check = check_once(config, http.as_mut());
     matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
 }
 
 async fn repeat(
     config: CheckConfig,
-    has_passed: bool,
+    port: Option<u16>,
+    application: Application,
     mut draining: watch::Receiver<Draining>,
     events: mpsc::Sender<CheckEvent>,
 ) -> Option<()> {
@@ -117,10 +127,10 @@ async fn repeat(
     let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
     let mut keep_alive =
         HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
+    let Application { has_passed, draining: mut current, mut sockets } = application;
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
-    let (mut current, mut sockets) = (*draining.borrow(), BTreeSet::new());
     let mut is_extra = false;
     loop {
         // An extra check follows the end of the open connection, at most once between two other checks.
@@ -132,14 +142,22 @@ async fn repeat(
         let now = Instant::now();
         let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
         // A draining application often restarts between two checks, which only its sockets show.
-        let found = if current.is_some() { listening_sockets(&config).await } else { BTreeSet::new() };
-        if !found.is_empty() && !sockets.is_empty() && found.is_disjoint(&sockets) {
-            events.send(CheckEvent::Ended { is_certain: false }).await.ok()?;
-            is_running = Some(false);
+        match (current, port) {
+            (Some(_), Some(port)) => {
+                let found =
+                    spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default();
+                if !found.is_empty() && !sockets.is_empty() && found.is_disjoint(&sockets) {
+                    events.send(CheckEvent::Ended).await.ok()?;
+                    is_running = Some(false);
+                }
+                if !found.is_empty() && (found != sockets || current != previous) {
+                    sockets.clone_from(&found);
+                    events.send(CheckEvent::Sockets(found)).await.ok()?;
+                }
+            }
+            _ => sockets.clear(),
         }
-        if !found.is_empty() || current.is_none() {
-            sockets = found;
-        }
+
         let result = attempt(&config, keep_alive.as_mut()).await;
         let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
         failures = match &result {
@@ -150,11 +168,7 @@ async fn repeat(
         };
         let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
         if (has_ended || result.is_ok()) && is_running.replace(result.is_ok()) != Some(result.is_ok()) {
-            let event = if has_ended {
-                CheckEvent::Ended { is_certain: is_refused }
-            } else {
-                CheckEvent::Started { ends: previous }
-            };
+            let event = if has_ended { CheckEvent::Ended } else { CheckEvent::Started { ends: previous } };
             events.send(event).await.ok()?;
         }
         let result = result.map_err(|failure| {
@@ -177,23 +191,10 @@ async fn repeat(
     }
 }
 
-/// Returns the identities of the sockets that listen at the port of the check on this machine.
-async fn listening_sockets(config: &CheckConfig) -> BTreeSet<u64> {
-    let of_address = |address: &String| address.rsplit_once(':')?.1.parse().ok();
-    match config
-        .url()
-        .and_then(|url| url.port_or_known_default())
-        .or_else(|| config.tcp.as_ref().and_then(of_address))
-    {
-        Some(port) => spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default(),
-        None => BTreeSet::new(),
-    }
-}
-
 async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
     let result = match keep_alive {
         Some(keep_alive) => keep_alive.check().await,
-        None => timeout(config.timeout.get(), check_without_http(config)).await,
+        None => timeout(config.timeout.get(), check_once(config, None)).await,
     };
     let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
     result.map_err(|error| {
@@ -211,14 +212,4 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
         };
         Failure { cause: error.to_string(), is_refused, help }
     })
-}
-
-async fn check_without_http(config: &CheckConfig) -> anyhow::Result<()> {
-    if let Some(address) = &config.tcp {
-        TcpStream::connect(address).await?;
-    } else if let Some(words) = &config.exec {
-        let environment = Environment { env: &BTreeMap::new(), pass_env: &config.pass_env };
-        Command::new(words, environment).timeout(config.timeout.get().saturating_mul(2)).run().await?;
-    }
-    Ok(())
 }

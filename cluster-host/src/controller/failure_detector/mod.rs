@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_client::SecretHolder;
 use cluster_core::{
     Event, Explanation, Member, Membership, NodeName, Observation, PortState, Reason, Report, Snapshot,
     TopologyName,
@@ -24,7 +25,7 @@ use cluster_core::{
 };
 use cluster_datagram::Version;
 use cluster_detector::{
-    Description, Detector, Discovery, Location, NodeId, Options, Output, PORTS, Participation,
+    Description, Detector, Discovery, Location, NodeId, Options, Output, PORTS, Participation, SecretSurvey,
 };
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
@@ -87,6 +88,9 @@ pub(crate) struct FailureDetector {
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
     /// Results that the controller has not taken yet.
     observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
+    /// Members that an operator has removed at another daemon, until the controller takes them.
+    forgotten: Vec<NodeName>,
+    survey: SecretSurvey,
     refresh_at: Instant,
     /// Members that answered only by TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
@@ -105,6 +109,7 @@ pub(super) struct Results {
     /// Each result has the topologies for which its node is a candidate.
     pub(super) observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
     pub(super) seeds: Vec<(TopologyName, SeedEvent)>,
+    pub(super) forgotten: Vec<NodeName>,
     /// Attempts to connect, each with the permission of the guard.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
     pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
@@ -129,6 +134,8 @@ impl FailureDetector {
         network.sessions.set_secrets(&secrets);
         Ok(Self {
             config: config.clone(),
+            forgotten: Vec::new(),
+            survey: SecretSurvey { own: network.sessions.fingerprints(), ..SecretSurvey::default() },
             network,
             public_port,
             secrets: JoinSet::new(),
@@ -374,6 +381,47 @@ impl FailureDetector {
         alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
     }
 
+    /// Returns the state machine, once the local node can be described.
+    pub(super) fn protocol(&mut self) -> Option<&mut Detector> {
+        self.detector.as_mut()
+    }
+
+    /// Carries out [`Command::Secrets`](super::Command::Secrets).
+    pub(super) fn survey_secrets(&mut self, is_new: bool) -> Option<(Vec<SecretHolder>, bool)> {
+        let detector = self.detector.as_mut()?;
+        if is_new {
+            self.survey.begin(detector);
+        }
+        let is_waiting = self.survey.ask(detector);
+
+        // Fingerprints would let anyone who can read the API test guesses, so only their order is shown.
+        let mut known = Vec::new();
+        let mut holder = |daemon: String, fingerprints: Option<Vec<u32>>| {
+            let mut secrets = Vec::new();
+            for fingerprint in fingerprints.unwrap_or_default() {
+                if !known.contains(&fingerprint) {
+                    known.push(fingerprint);
+                }
+                secrets.extend(known.iter().position(|it| *it == fingerprint).map(|index| index + 1));
+            }
+            SecretHolder { daemon, secrets }
+        };
+
+        let local = detector.name().as_str().trim_end_matches("@nohost");
+        let mut holders = vec![holder(local.to_owned(), Some(self.survey.own.clone()))];
+        let mut reports = self.survey.reports.clone();
+        for name in self.hosts.names() {
+            // A member that is down may have missed the rotation, so it is listed too.
+            let address = if detector.is_alive(name) { detector.address(name) } else { None };
+            let report = address.and_then(|address| reports.remove(&address));
+            holders.push(holder(name.to_string(), report.flatten()));
+        }
+        for (address, report) in reports {
+            holders.push(holder(format!("watcher at {address}"), report));
+        }
+        Some((holders, is_waiting))
+    }
+
     /// Passes the location of a node to the detector, if both are known.
     fn locate(&mut self, name: &NodeName) {
         let is_visible = self.participation(name) == Some(Participation::Connected);
@@ -404,9 +452,11 @@ impl FailureDetector {
             self.flush();
             let dials =
                 self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
-            if !self.observations.is_empty() || !dials.is_empty() || !seeds.is_empty() {
+            let forgotten = std::mem::take(&mut self.forgotten);
+            if !(self.observations.is_empty() && dials.is_empty() && seeds.is_empty() && forgotten.is_empty())
+            {
                 let observations = std::mem::take(&mut self.observations);
-                return Results { observations, seeds, dials, unreachable_hosts: None };
+                return Results { observations, seeds, forgotten, dials, unreachable_hosts: None };
             }
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
                 let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
@@ -437,6 +487,7 @@ impl FailureDetector {
                         runtime.guard.handle_message(detector, from, &message, now);
                     }
                     self.discovery.handle_message(detector, from, &message, now);
+                    self.survey.handle_message(detector, from, &message);
                     detector.handle_message(from, message, now);
                 }
             });
@@ -489,6 +540,7 @@ impl FailureDetector {
                     self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
                 }
                 Output::Connect(..) => {}
+                Output::Forget(name) => self.forgotten.push(name),
                 Output::Suspicion(node, event, suspicion) => {
                     self.counters.suspicion(event);
                     debug!(%node, details = suspicion.sentences().join("; "), "suspicion {}", event.as_str());
@@ -582,7 +634,10 @@ impl FailureDetector {
 
     fn handle_secrets(&mut self, secrets: &Result<Vec<String>, Reason>) {
         match secrets {
-            Ok(secrets) => self.network.sessions.set_secrets(secrets),
+            Ok(secrets) => {
+                self.network.sessions.set_secrets(secrets);
+                self.survey.own = self.network.sessions.fingerprints();
+            }
             Err(_) if self.has_secret_error => {}
             Err(reason) => {
                 warn!(

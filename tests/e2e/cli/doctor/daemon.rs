@@ -50,6 +50,8 @@ fn reports_that_the_configuration_was_not_reloaded() {
     setup.diagnose_with(&["--api", &api]).hide(&hosts[0].socket().display(), "SOCKET").check(&expect![[r#"
         fail daemon [] the configuration file has changed since the daemon at unix:SOCKET read it (changed: lan)
           fix: run 'cluster-host reload'
+        fail restart [] the daemon doesn't run the configuration or the plugins on disk
+          fix: run 'cluster-host reload', and fix what it reports
         check failed: daemon: the configuration file has changed since the daemon at unix:SOCKET read it (changed: lan); to fix it: run 'cluster-host reload'.
     "#]]);
     assert!(hosts[0].cli("reload").status.success());

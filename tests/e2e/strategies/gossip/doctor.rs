@@ -67,20 +67,20 @@ fn reports_another_secret() {
     let b = start_b(&lan, "secret = \"vanilla, long enough\"");
     setup(&lan, "secret = \"chocolate, long enough\"").diagnose().check(&expect![[r#"
         fail secret [lan] heartbeats of 127.0.0.1 are protected with another secret
-          fix: give all nodes the same secret; also compare the line breaks in the files
-        check failed: secret (lan): heartbeats of 127.0.0.1 are protected with another secret; to fix it: give all nodes the same secret; also compare the line breaks in the files.
+          fix: if it belongs to another cluster, such as staging, keep the secrets apart and give each cluster its own `port`; otherwise give it the same secret, and compare the line breaks in the files
+        check failed: secret (lan): heartbeats of 127.0.0.1 are protected with another secret; to fix it: if it belongs to another cluster, such as staging, keep the secrets apart and give each cluster its own `port`; otherwise give it the same secret, and compare the line breaks in the files.
     "#]]);
     setup(&lan, "").diagnose().check(&expect![[r#"
         fail secret [lan] heartbeats of 127.0.0.1 are encrypted, but this topology has no secret
-          fix: set the same secret here
-        check failed: secret (lan): heartbeats of 127.0.0.1 are encrypted, but this topology has no secret; to fix it: set the same secret here.
+          fix: if it belongs to this cluster, set the same secret here; otherwise give each cluster its own `port`
+        check failed: secret (lan): heartbeats of 127.0.0.1 are encrypted, but this topology has no secret; to fix it: if it belongs to this cluster, set the same secret here; otherwise give each cluster its own `port`.
     "#]]);
     drop(b);
     let _b = start_b(&lan, "");
     setup(&lan, "secret = \"chocolate, long enough\"").diagnose().check(&expect![[r#"
         fail secret [lan] heartbeats of 127.0.0.1 are not encrypted, but this topology has a secret
-          fix: set the same secret there
-        check failed: secret (lan): heartbeats of 127.0.0.1 are not encrypted, but this topology has a secret; to fix it: set the same secret there.
+          fix: if it belongs to this cluster, set the same secret there; otherwise give each cluster its own `port`
+        check failed: secret (lan): heartbeats of 127.0.0.1 are not encrypted, but this topology has a secret; to fix it: if it belongs to this cluster, set the same secret there; otherwise give each cluster its own `port`.
     "#]]);
 }
 

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use cluster_client::{Endpoint, Endpoints, ServiceQuery};
-use cluster_core::{EventLog, Start};
+use cluster_core::{EventLog, Instances, Selected, Start, Unknown};
 use futures_util::{Stream, stream};
 use tokio::time::timeout;
 
-use super::rules::{Instances, select};
-use crate::{clock, net::host_and_port, status::Unknown};
+use crate::clock;
 
 /// Longest delay of a change without an event, such as the end of a time limit.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
@@ -16,16 +15,22 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns the current endpoints.
 pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
     let (_, snapshot) = log.snapshot();
-    let selected = select(&snapshot, Instances::Service(query), clock::now().wall)?;
+    let instances = Instances::Service { name: &query.service, tag: query.tag.as_deref() };
+    let selected = Selected::new(&snapshot, instances, clock::now().instant)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
-        let address = addresses.into_iter().min_by_key(|address| host_and_port(address).1.is_none())?;
+        let address = addresses.into_iter().next()?;
         Some(Endpoint {
             node: member.name.clone(),
             address: address.to_owned(),
             attributes: member.attributes.clone(),
         })
     });
-    Ok(Endpoints { stale: selected.is_stale, isolated: snapshot.is_isolated, endpoints: endpoints.collect() })
+    Ok(Endpoints {
+        stale: selected.is_stale,
+        isolated: snapshot.is_isolated,
+        incomplete: !selected.is_complete,
+        endpoints: endpoints.collect(),
+    })
 }
 
 /// Returns the current result, and then each different one, until the log ends. A slow reader skips results.

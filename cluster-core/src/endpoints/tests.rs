@@ -1,17 +1,13 @@
 //! The rules of "Endpoints" in `docs/guides/proxies.md`, with a real membership of a list, in virtual time.
 
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
-use cluster_client::{MemberFilter, ServiceQuery};
-use cluster_core::{
+use super::{Instances, Selected};
+use crate::{
     Liveness::{self, Frozen, Stopped, Unreachable},
-    MemberState, Membership, Node, NodeName, Now, Observation, ReasonCode, Report, Snapshot, TopologyName,
-    View,
-    membership::{MembershipOptions, TopologySpec},
+    Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
+    membership::{MembershipOptions, SeedEvent, TopologySpec},
 };
-
-use super::{Instances, select};
-use crate::{clock, status::Unknown};
 
 /// The first letter of a node is its service, and the digit is its machine.
 const ALL: &str = "d1 d2 w3 w4";
@@ -33,6 +29,15 @@ fn topology() -> TopologyName {
     "list".parse().unwrap()
 }
 
+#[expect(clippy::disallowed_methods, reason = "virtual time needs a starting point")]
+fn start_time() -> Now {
+    Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH + Duration::from_hours(1_000) }
+}
+
+fn with_role(text: &str, role: &str) -> Node {
+    node(text).attribute("roles", role)
+}
+
 impl Daemon {
     /// Starts a daemon whose strategy has not answered yet.
     fn start(local: Option<&str>, saved: Snapshot, now: Now) -> Self {
@@ -47,7 +52,7 @@ impl Daemon {
     }
 
     fn formed(local: Option<&str>) -> Self {
-        let mut daemon = Self::start(local, Snapshot::default(), clock::now());
+        let mut daemon = Self::start(local, Snapshot::default(), start_time());
         daemon.list().answer(ALL).wait(100);
         daemon
     }
@@ -90,14 +95,20 @@ impl Daemon {
         self
     }
 
-    /// Compares the first address of each endpoint, without `10.0.0.`.
+    /// Compares the first address of each endpoint of `SERVICE` or `TAG.SERVICE`, without `10.0.0.`.
     #[track_caller]
-    fn check(&mut self, query: impl Into<ServiceQuery>, expected: &str) -> &mut Self {
+    fn check(&mut self, query: &str, expected: &str) -> &mut Self {
         let snapshot = self.membership.snapshot();
-        let actual = select(&snapshot, Instances::Service(&query.into()), self.now.wall).map(|selected| {
+        let instances = match query.split_once('.') {
+            Some((tag, name)) => Instances::Service { name, tag: Some(tag) },
+            None => Instances::Service { name: query, tag: None },
+        };
+        let actual = Selected::new(&snapshot, instances, self.now.instant).map(|selected| {
             let hosts =
                 selected.endpoints.iter().map(|(_, addresses)| addresses[0].trim_start_matches("10.0.0."));
-            Vec::from_iter(hosts.chain(selected.is_stale.then_some("stale"))).join(" ")
+            let marks =
+                [selected.is_stale.then_some("stale"), (!selected.is_complete).then_some("incomplete")];
+            Vec::from_iter(hosts.chain(marks.into_iter().flatten())).join(" ")
         });
         assert_eq!(actual.as_deref().unwrap_or("unknown"), expected);
         self
@@ -120,16 +131,16 @@ fn the_last_lost_instances_stay_for_30_s() {
         .check("d", "1 2 stale")
         .wait(3)
         .check("d", "");
-    // This is how the list of a seed describes a lost node.
-    Daemon::formed(None)
-        .describe(node("d1").with_not_ready())
-        .lose("d1 d2", Unreachable)
-        .check("d", "1 2 stale");
 }
 
 #[test]
 fn an_instance_that_drains_has_left_or_fails_its_check_is_never_an_endpoint() {
-    for described in [node("d1").with_leaving(), node("d1").with_left(), node("d1").with_failure("503")] {
+    for described in [
+        node("d1").with_not_ready(),
+        node("d1").with_leaving(),
+        node("d1").with_left(),
+        node("d1").with_failure("503"),
+    ] {
         let mut daemon = Daemon::formed(None);
         daemon.describe(described.clone()).check("d", "2");
         daemon
@@ -184,7 +195,7 @@ fn the_end_of_an_isolation_neither_drops_a_living_instance_nor_adds_a_dead_one()
     let mut daemon = Daemon::formed(None);
     daemon.lose("d1", Unreachable).wait(20).lose("d2 w3 w4", Unreachable).wait(60);
     daemon.answer("w3").check("w", "3 4 stale").check("d", "2 stale");
-    daemon.answer("d2").check("d", "2").wait(1).check("w", "3");
+    daemon.answer("d2").check("d", "2").wait(3).check("w", "3");
 }
 
 #[test]
@@ -198,12 +209,12 @@ fn each_loss_that_begins_an_isolation_is_marked() {
 #[test]
 fn a_new_daemon_returns_no_partial_list() {
     for local in [None, Some("w3")] {
-        let mut daemon = Daemon::start(local, Snapshot::default(), clock::now());
+        let mut daemon = Daemon::start(local, Snapshot::default(), start_time());
         daemon.check("w", "unknown").list().check("w", "unknown").check("d", "unknown");
         daemon.answer("d1 w3").check("w", "unknown").check("d", "unknown");
         daemon.answer("d2 w4").check("w", "3 4").check("d", "1 2").check("other", "");
     }
-    let mut first = Daemon::start(Some("w3"), Snapshot::default(), clock::now());
+    let mut first = Daemon::start(Some("w3"), Snapshot::default(), start_time());
     first.list().lose("d1 d2 w4", Liveness::Unanswered).check("w", "3");
 }
 
@@ -217,24 +228,138 @@ fn a_watcher_that_reaches_no_instance_after_its_start_has_its_saved_endpoints_or
         .lose(ALL, Liveness::Unanswered)
         .wait(200)
         .check("w", "3 4 stale");
-    let mut daemon = Daemon::start(None, Snapshot::default(), clock::now());
+    let mut daemon = Daemon::start(None, Snapshot::default(), start_time());
     daemon.list().lose(ALL, Liveness::Unanswered).wait(20).check("w", "unknown");
     daemon.answer("d1 d2").wait(20).check("w", "unknown").check("d", "1 2");
     daemon.lose("w3 w4", Unreachable).check("w", "unknown");
-    let mut filter = MemberFilter::default();
-    filter.add("attribute", "service=w").unwrap();
-    assert!(Unknown::of_filter(&daemon.membership.snapshot(), &filter, daemon.now.wall).is_some());
 }
 
 #[test]
-fn a_tag_never_selects_a_lost_or_saved_instance() {
-    let (primary, tagged) =
-        (|| ServiceQuery::from("d").with_tag("primary"), |it| node(it).attribute("tags", "a, Primary"));
+fn a_member_that_drains_shows_that_the_daemon_has_a_network() {
     let mut daemon = Daemon::formed(None);
-    daemon.describe(tagged("d1")).check(primary(), "1").restart().check(primary(), "unknown");
-    // The list has not answered, and its saved report must not hide the new tags.
-    daemon.answer(ALL).describe(tagged("d2")).check(primary(), "2").list().wait(10);
-    daemon.lose("d2", Unreachable).check(primary(), "").lose("d1 w3 w4", Unreachable).check(primary(), "");
+    daemon.lose(ALL, Stopped).wait(400).check("d", "unknown");
+    daemon.describe(node("w3").with_leaving()).check("d", "unknown").wait(3).check("d", "");
+}
+
+#[test]
+fn a_tag_has_stale_endpoints_like_any_other_name() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(node("d1").attribute("tags", "a, Stable")).check("stable.d", "1").check("canary.d", "");
+    daemon.restart().check("stable.d", "1 stale").check("canary.d", "unknown");
+    daemon.list().answer("d2 w3 w4").describe(node("d1").attribute("tags", "stable")).wait(10);
+    daemon.lose("d1", Unreachable).check("stable.d", "1 stale");
+    daemon.lose("d2 w3 w4", Unreachable).wait(200).check("stable.d", "1 stale").check("canary.d", "");
+}
+
+#[test]
+fn a_role_never_selects_a_lost_or_saved_instance() {
+    let mut daemon = Daemon::formed(None);
+    daemon
+        .describe(with_role("d1", "primary"))
+        .check("primary.d", "1")
+        .restart()
+        .check("primary.d", "unknown");
+    // The list has not answered, and its saved report must not hide the new roles.
+    daemon.answer("d1").check("primary.d", "unknown");
+    daemon.answer(ALL).describe(with_role("d2", "primary")).check("primary.d", "2").list().wait(10);
+    daemon
+        .lose("d2", Unreachable)
+        .check("primary.d", "")
+        .lose("d1 w3 w4", Unreachable)
+        .check("primary.d", "");
+}
+
+#[test]
+fn a_primary_that_steps_down_while_it_is_cut_off_is_removed_at_its_own_daemon() {
+    let mut daemon = Daemon::formed(Some("d1"));
+    daemon.membership.set_local(with_role("d1", "primary"), daemon.now);
+    daemon.lose("d2 w3 w4", Unreachable).check("primary.d", "1");
+    daemon.membership.set_local(node("d1"), daemon.now);
+    daemon.check("primary.d", "");
+}
+
+#[test]
+fn a_role_hides_a_tag_of_the_same_name() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(node("d1").attribute("tags", "primary")).describe(with_role("d2", "primary"));
+    daemon.check("primary.d", "2");
+}
+
+#[test]
+fn a_member_keeps_its_role_after_a_rival_claim_only_if_it_answers() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(with_role("d1", "replica")).describe(with_role("w3", "replica")).check("replica.d", "1");
+    assert_eq!(daemon.membership.take_confirmations(), []);
+
+    daemon.describe(with_role("d2", "replica")).check("replica.d", "2");
+    assert_eq!(daemon.membership.take_confirmations(), [name("d1")]);
+    daemon.describe(with_role("d1", "replica")).check("replica.d", "1 2");
+    assert_eq!(daemon.membership.take_confirmations(), []);
+}
+
+#[test]
+fn only_another_machine_shows_that_the_network_works() {
+    for liveness in [Unreachable, Stopped] {
+        let mut daemon = Daemon::formed(None);
+        daemon.membership.set_local_hosts(["10.0.0.3".to_owned()].into(), daemon.now);
+        daemon.lose("d1 d2 w4", liveness).wait(100).check("d", "1 2 stale").check("w", "3");
+        daemon.answer("d1").wait(3).check("d", "1");
+    }
+}
+
+#[test]
+fn a_cluster_on_one_machine_needs_no_network() {
+    let mut daemon = Daemon::formed(None);
+    let hosts = ALL.split(' ').map(|node| name(node).host().to_owned());
+    daemon.membership.set_local_hosts(hosts.collect(), daemon.now);
+    daemon.wait(10).lose("d1 d2", Stopped).check("d", "").check("w", "3 4").check("other", "");
+    assert!(!daemon.membership.snapshot().is_isolated);
+}
+
+#[test]
+fn setting_the_clock_changes_no_endpoint() {
+    let day = Duration::from_hours(24);
+    for wall in [start_time().wall - day, start_time().wall + day] {
+        let mut daemon = Daemon::formed(None);
+        daemon.lose("d1 d2", Unreachable).now.wall = wall;
+        daemon.wait(29).check("d", "1 2 stale").wait(1).check("d", "");
+
+        let mut daemon = Daemon::formed(None);
+        daemon.lose(ALL, Unreachable).now.wall = wall;
+        daemon.wait(299).check("d", "1 2 stale").wait(1).check("d", "unknown");
+    }
+}
+
+#[test]
+fn the_node_overrides_its_list() {
+    let mut daemon = Daemon::formed(None);
+    let listed = Node::new(name("d1")).address("10.0.0.1").attribute("tags", "ssd").attribute("service", "d");
+    daemon
+        .membership
+        .handle_report(&topology(), Report::Reset(View::complete([listed])), daemon.now)
+        .unwrap();
+    daemon.describe(node("d1").address("10.0.0.11:80").attribute("tags", "canary"));
+    daemon.check("canary.d", "11:80").check("ssd.d", "").restart().check("canary.d", "11:80 stale");
+    daemon.describe(node("d1").attribute("tags", "stable")).check("stable.d", "1");
+}
+
+#[test]
+fn a_node_that_reaches_no_seed_marks_its_answer_as_incomplete() {
+    let now = start_time();
+    let mut membership =
+        Membership::new(MembershipOptions { local: Some(node("w3")), ..Default::default() }, now);
+    let mut spec = TopologySpec::new(topology());
+    spec.has_seeds = true;
+    spec.has_heartbeats = true;
+    spec.uses_failure_detector = true;
+    membership.add_topology(spec, now);
+    let mut daemon = Daemon { membership, now };
+    daemon.check("w", "unknown");
+
+    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(Err("no seed answers".into())), now);
+    daemon.check("w", "3 incomplete").check("d", "unknown");
+    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(Ok(())), now);
+    daemon.check("w", "3").check("d", "");
 }
 
 #[test]
@@ -250,17 +375,4 @@ fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
         daemon.check(service, expected);
     }
     daemon.restart().check("d", "10.1.0.1 2 stale");
-}
-
-#[test]
-fn the_saved_endpoints_stay_while_their_connections_are_made_again() {
-    let Daemon { membership, now } = Daemon::formed(None);
-    let mut snapshot = membership.snapshot();
-    for node in ALL.split(' ') {
-        let member = std::sync::Arc::make_mut(&mut snapshot.members[&name(node)]);
-        (member.state, member.since) = (MemberState::Down, now.wall);
-        member.reason = Some(ReasonCode::ConnectionLost.because("the daemon has restarted"));
-    }
-    let selected = select(&snapshot, Instances::Service(&"w".into()), now.wall).unwrap();
-    assert_eq!((selected.endpoints.len(), selected.is_stale), (2, true));
 }

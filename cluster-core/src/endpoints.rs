@@ -1,0 +1,255 @@
+//! Endpoints of a service: the instances that should receive its requests.
+//!
+//! DNS, the API, the metrics and the library all return the result of one pure function, [`Selected::new`]. Its `match`
+//! is the table in `docs/guides/proxies.md`.
+
+use std::time::{Duration, Instant};
+
+use crate::{
+    address::host_and_port,
+    attributes::{ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
+    health::Health,
+    member::Member,
+    name::TopologyName,
+    reach::{LOSS_SPREAD_MAX, Outage, OutageKind},
+    snapshot::Snapshot,
+    unknown::{Scope, Unknown},
+};
+
+/// Time for which the last lost instances stay endpoints. Envoy calls the idea panic mode.
+const PANIC_MAX: Duration = Duration::from_secs(30);
+/// Time for which an isolated daemon returns its last endpoints, as a resolver does in RFC 8767.
+const STALE_MAX: Duration = Duration::from_mins(5);
+
+/// Members that a client is looking for. Case is ignored.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "it may be a closure")]
+pub enum Instances<'a> {
+    /// The instances of a service.
+    Service {
+        /// Their attribute `service`. For members without it, the name of a topology.
+        name: &'a str,
+        /// A tag or a role that they must have.
+        tag: Option<&'a str>,
+    },
+    /// The members for which this function returns `true`.
+    Nodes(&'a dyn Fn(&Member) -> bool),
+}
+
+/// The endpoints at one moment.
+#[derive(Debug, Default)]
+pub struct Selected<'a> {
+    /// Members in the order of their names, each with its usable addresses in the order of preference.
+    pub endpoints: Vec<(&'a Member, Vec<&'a str>)>,
+    /// Whether the daemon has no current evidence that all of them work.
+    pub is_stale: bool,
+    /// Whether the daemon has heard from the sources of the service. If not, there may be further instances.
+    pub is_complete: bool,
+}
+
+/// The instances of one query, grouped by what the daemon knows about them.
+#[derive(Default)]
+struct Groups<'a> {
+    up: Vec<&'a Member>,
+    recovering: Vec<&'a Member>,
+    /// Instances that served until the daemon lost contact with them.
+    lost: Vec<(&'a Member, Outage)>,
+}
+
+impl<'a> Selected<'a> {
+    /// Selects the endpoints among the members of a running daemon.
+    ///
+    /// # Errors
+    /// The endpoints are [`Unknown`]. Clients should keep the ones that they have.
+    pub fn new(snapshot: &'a Snapshot, instances: Instances<'_>, now: Instant) -> Result<Self, Unknown> {
+        let reach = &snapshot.reach;
+        let all = snapshot.members.values().map(AsRef::as_ref);
+        let members = Vec::from_iter(all.filter(|member| instances.contains(snapshot, member)));
+
+        let tag = instances.tag();
+        let is_role = tag.is_some_and(|tag| is_role(&members, tag));
+        let mut groups = Groups::default();
+        for member in &members {
+            let is_wanted = match tag {
+                None => true,
+                Some(tag) if is_role => holds_role(snapshot, member, tag),
+                Some(tag) => member.attributes.lists(TAGS_ATTRIBUTE, tag),
+            };
+            if is_wanted {
+                groups.add(member, reach.outage(member));
+            }
+        }
+
+        // A broken topology concerns only its own services, and those that no other topology has.
+        let is_own_source = |name: &TopologyName| {
+            instances.is_named(name)
+                || members.iter().any(|member| member.topologies.iter().any(|it| it.name == *name))
+        };
+        let has_own_source = snapshot.topologies.keys().any(is_own_source);
+        let is_source = |name: &TopologyName| !has_own_source || is_own_source(name);
+        let sources =
+            snapshot.topologies.iter().filter(|(name, _)| is_source(name)).map(|(_, status)| status);
+        let has_no_seed = !reach.reaches_remote
+            && !reach.reaches_nearby
+            && sources.clone().any(|it| it.seeds_answer == Some(false) && it.health == Health::Degraded);
+        let is_complete = !has_no_seed && sources.clone().all(|status| status.answered);
+
+        // After a start, the local node is up before all others. It is no answer until they have had their chance.
+        let is_starting = reach.connected_at.is_none() && !has_no_seed && snapshot.up().all(|it| it.is_self);
+        let scope = Scope {
+            members: &members,
+            has_answer: !groups.up.is_empty() && !is_starting,
+            is_source: &is_source,
+            may_match: &|member| {
+                matches!(instances, Instances::Service { .. })
+                    && member.attributes.get(SERVICE_ATTRIBUTE).is_none()
+            },
+        };
+        let unknown = scope.unknown(snapshot, now);
+
+        // Tags and roles may have moved while the daemon didn't run.
+        let may_have_moved =
+            tag.is_some() && members.iter().any(|it| snapshot.unconfirmed.contains(&it.name));
+        let cut_off = groups.cut_off(snapshot, now);
+        let last_lost = groups.last_lost(now);
+        let Groups { up, recovering, .. } = groups;
+
+        let chosen = match unknown {
+            // Contact has just been made, and the instances return one after the other.
+            Some(Unknown::Pending) if !is_role && !cut_off.is_empty() => [up, cut_off].concat(),
+
+            // Some instances are known to work.
+            None | Some(Unknown::Isolated) if !up.is_empty() => up,
+            _ if is_role && !up.is_empty() => up,
+            _ if up.is_empty() && !recovering.is_empty() => recovering,
+
+            // A role is never stale. After an error, a proxy would keep a former primary, so that is rare too.
+            None | Some(Unknown::Isolated) if is_role && !may_have_moved => Vec::new(),
+            _ if is_role => return Err(Unknown::Pending),
+
+            // A network fault must not empty a service.
+            _ if up.is_empty() && !cut_off.is_empty() => cut_off,
+            _ if up.is_empty() && !last_lost.is_empty() => last_lost,
+
+            Some(unknown) => return Err(unknown),
+            None if may_have_moved => return Err(Unknown::Pending),
+            None => Vec::new(),
+        };
+        Ok(Self { is_complete, ..Self::with_addresses(snapshot, chosen, is_role) })
+    }
+
+    /// Leaves out the unreachable addresses, unless that would empty a service.
+    fn with_addresses(snapshot: &Snapshot, mut members: Vec<&'a Member>, is_role: bool) -> Self {
+        members.sort_by_key(|member| &member.name);
+        let mut selected = Self::default();
+        for member in &members {
+            let is_unreachable = |address: &str| {
+                host_and_port(address)
+                    .0
+                    .parse()
+                    .is_ok_and(|ip| member.evidence.unreachable_hosts.contains(&ip))
+            };
+            let working = Vec::from_iter(addresses(member).into_iter().filter(|it| !is_unreachable(it)));
+            if !working.is_empty() {
+                selected.endpoints.push((member, working));
+                selected.is_stale |= snapshot.unconfirmed.contains(&member.name)
+                    || snapshot.reach.outage(member).is_some_and(|it| it.kind != OutageKind::Recovering);
+            }
+        }
+
+        if selected.endpoints.is_empty() && !members.is_empty() && !is_role {
+            selected.endpoints = members.into_iter().map(|member| (member, addresses(member))).collect();
+            selected.is_stale = true;
+        }
+        selected
+    }
+}
+
+/// Returns a member's addresses, first those with a port. So A records, SRV records and the API name the same one.
+fn addresses(member: &Member) -> Vec<&str> {
+    let mut addresses = Vec::from_iter(member.addresses_or_host());
+    addresses.sort_by_key(|address| host_and_port(address).1.is_none());
+    addresses
+}
+
+/// Whether a name must be treated as a role among the instances of a service.
+///
+/// A role hides a tag, because one that someone forgot would be a second primary. A name that none of them has may be a
+/// role that its holder has just given up, as a primary does when it is cut off. An error would make proxies keep it.
+fn is_role(instances: &[&Member], name: &str) -> bool {
+    let is_listed_in = |key| instances.iter().any(|member| member.attributes.lists(key, name));
+    is_listed_in(ROLES_ATTRIBUTE)
+        || (!is_listed_in(TAGS_ATTRIBUTE) && instances.iter().any(|member| member.has_been_up()))
+}
+
+/// Whether a member has a role, and the daemon has no reason to doubt that it still does.
+fn holds_role(snapshot: &Snapshot, member: &Member, role: &str) -> bool {
+    member.attributes.lists(ROLES_ATTRIBUTE, role)
+        && !snapshot.unconfirmed.contains(&member.name)
+        && !snapshot.reach.contested.contains(&member.name)
+}
+
+impl<'a> Groups<'a> {
+    fn add(&mut self, member: &'a Member, outage: Option<Outage>) {
+        match outage {
+            None if member.is_up() => self.up.push(member),
+            Some(outage) if outage.kind == OutageKind::Recovering => self.recovering.push(member),
+            Some(outage) if member.has_been_up() => self.lost.push((member, outage)),
+            _ => {}
+        }
+    }
+
+    /// Returns the instances that the daemon lost together with all others, while that lasts or has only just ended.
+    fn cut_off(&self, snapshot: &Snapshot, now: Instant) -> Vec<&'a Member> {
+        let reach = &snapshot.reach;
+        let is_cut_off = |outage: Outage| {
+            let lasts = snapshot.is_isolated && reach.is_cut_off_from(outage);
+            // After a restart, it takes witnesses to tell an instance that has left from one that is unreachable.
+            let is_undecided = reach.is_settling(now) && self.up.is_empty();
+            reach.began_with_cut(outage)
+                && now < outage.since + STALE_MAX
+                && (lasts || is_undecided || reach.is_returning(outage, now))
+        };
+        self.lost.iter().filter(|(_, outage)| is_cut_off(*outage)).map(|(member, _)| *member).collect()
+    }
+
+    /// Returns the instances that were lost last, if that was recently and they may still work.
+    fn last_lost(&self, now: Instant) -> Vec<&'a Member> {
+        let may_work = self.lost.iter().filter(|(_, outage)| outage.kind != OutageKind::Stopped);
+        match may_work.clone().map(|(_, outage)| outage.since).max() {
+            Some(last) if now < last + PANIC_MAX => {
+                let together = may_work.filter(|(_, outage)| last <= outage.since + LOSS_SPREAD_MAX);
+                together.map(|(member, _)| *member).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl<'a> Instances<'a> {
+    /// Whether a member is an instance, with any tags.
+    fn contains(self, snapshot: &Snapshot, member: &Member) -> bool {
+        match (self, member.attributes.get(SERVICE_ATTRIBUTE)) {
+            (Self::Nodes(is_instance), _) => is_instance(member),
+            (Self::Service { name, .. }, Some(service)) => service.eq_ignore_ascii_case(name),
+            _ if member.is_self => {
+                snapshot.topologies.iter().any(|(name, status)| status.includes_self && self.is_named(name))
+            }
+            _ => member.topologies.iter().any(|topology| self.is_named(&topology.name)),
+        }
+    }
+
+    fn is_named(self, topology: &TopologyName) -> bool {
+        matches!(self, Self::Service { name, .. } if topology.as_str().eq_ignore_ascii_case(name))
+    }
+
+    fn tag(self) -> Option<&'a str> {
+        match self {
+            Self::Service { tag, .. } => tag,
+            Self::Nodes(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

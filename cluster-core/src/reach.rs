@@ -1,0 +1,84 @@
+//! What a daemon knows about the members that it can't reach, and about its own network.
+
+use std::time::{Duration, Instant};
+
+use imbl::{OrdMap, OrdSet};
+
+use crate::{member::Member, name::NodeName};
+
+/// Time that the other members get to follow the first one that answers, after a start or an isolation. It covers the
+/// failure detector's first probes, and its witnesses' verdicts.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// Time in which one fault takes down all the members that it affects. Without the failure detector, that is up to two
+/// gossip intervals.
+pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
+
+/// The part of a [`Snapshot`](crate::Snapshot) from which its endpoints are selected, next to the members.
+///
+/// All of its times are monotonic, so setting the clock changes no endpoint. Events don't contain it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Reach {
+    /// Members that would serve if the daemon had contact with them. A member that drains, has left, or fails its check
+    /// is not among them.
+    pub(crate) outages: OrdMap<NodeName, Outage>,
+    /// Members that haven't answered since another member claimed one of their roles.
+    pub(crate) contested: OrdSet<NodeName>,
+    /// Whether a member on another machine is reached.
+    pub(crate) reaches_remote: bool,
+    /// Whether a member on this machine is reached.
+    pub(crate) reaches_nearby: bool,
+    /// When the daemon started, or last lost all contact.
+    pub(crate) cut_off_at: Option<Instant>,
+    /// When it last gained contact.
+    pub(crate) connected_at: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Outage {
+    pub(crate) kind: OutageKind,
+    /// When the member went down, or was discovered.
+    pub(crate) since: Instant,
+    /// Whether the member runs on the daemon's own machine.
+    pub(crate) is_nearby: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OutageKind {
+    /// The first probe or connection attempt hasn't ended.
+    Awaited,
+    /// The member answers again, and only flap damping keeps it down.
+    Recovering,
+    /// The failure detector or a connector has lost the member, whose application may well run on.
+    Unreachable,
+    /// Its heartbeats have stopped. If the network has failed, those of the others are about to be missed too.
+    Silent,
+    /// Its daemon doesn't seem to run. A firewall looks the same, but is only likely if all members are affected.
+    Stopped,
+}
+
+impl Reach {
+    pub(crate) fn outage(&self, member: &Member) -> Option<Outage> {
+        self.outages.get(&member.name).copied()
+    }
+
+    /// Whether contact is so new that more members may be about to answer.
+    pub(crate) fn is_settling(&self, now: Instant) -> bool {
+        self.connected_at.is_some_and(|at| now < at + SETTLE_TIME)
+    }
+
+    /// Whether a fault on the daemon's side could explain an outage. A neighbor on the same machine says nothing about
+    /// the network.
+    pub(crate) fn is_cut_off_from(&self, outage: Outage) -> bool {
+        !(self.reaches_remote || (outage.is_nearby && self.reaches_nearby))
+    }
+
+    /// Whether an outage began with the last loss of all contact, or later.
+    pub(crate) fn began_with_cut(&self, outage: Outage) -> bool {
+        self.cut_off_at <= Some(outage.since + LOSS_SPREAD_MAX)
+    }
+
+    /// Whether a member is missing only because it hasn't had its turn to answer since contact was gained.
+    pub(crate) fn is_returning(&self, outage: Outage, now: Instant) -> bool {
+        self.is_settling(now) && self.began_with_cut(outage) && Some(outage.since) <= self.connected_at
+    }
+}

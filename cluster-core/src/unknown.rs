@@ -1,0 +1,87 @@
+//! Tells a list without members from one that the daemon doesn't know.
+//!
+//! A proxy that receives an empty list removes all its servers. After an error, it keeps them.
+
+use std::time::Instant;
+
+use crate::{
+    member::{Member, MemberState},
+    name::{NodeName, TopologyName},
+    reach::{LOSS_SPREAD_MAX, OutageKind},
+    snapshot::Snapshot,
+};
+
+/// Why members may be up although the daemon doesn't show them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Unknown {
+    /// The strategy of a topology has not reported its nodes.
+    #[error("topology {0} has not answered yet")]
+    Unanswered(TopologyName),
+    /// Further members may answer in a moment.
+    #[error("the first probes or connections have not ended")]
+    Pending,
+    /// The daemon reaches no other machine.
+    #[error("no other member answers, so this machine may be cut off")]
+    Isolated,
+    /// A listed node has never answered, and may be the only one that matches.
+    #[error("{0} has never answered, so its attributes are unknown")]
+    Undescribed(NodeName),
+}
+
+/// Describes a list that a client has asked for.
+#[expect(missing_debug_implementations, reason = "it consists of closures")]
+pub struct Scope<'a> {
+    /// The members that the list selects, whatever their state.
+    pub members: &'a [&'a Member],
+    /// Whether the list has entries that can be relied on. It then counts as complete, except while the members return
+    /// one after the other.
+    pub has_answer: bool,
+    /// Whether the list draws on a topology.
+    pub is_source: &'a dyn Fn(&TopologyName) -> bool,
+    /// Whether a member could be selected because of attributes that it hasn't sent yet.
+    pub may_match: &'a dyn Fn(&Member) -> bool,
+}
+
+impl Scope<'_> {
+    /// Returns why the list may lack members that are up.
+    #[must_use]
+    pub fn unknown(&self, snapshot: &Snapshot, now: Instant) -> Option<Unknown> {
+        let reach = &snapshot.reach;
+        if self.has_answer && !reach.is_settling(now) {
+            return None;
+        }
+
+        let mut sources = snapshot.topologies.iter().filter(|(name, _)| (self.is_source)(name));
+        if let Some((name, _)) = sources.find(|(_, status)| !status.answered) {
+            return Some(Unknown::Unanswered(name.clone()));
+        }
+        if snapshot.is_isolated && self.members.is_empty() {
+            return Some(Unknown::Isolated);
+        }
+
+        let undescribed = reach.outages.keys().filter_map(|name| snapshot.members.get(name));
+        let undescribed = Vec::from_iter(undescribed.map(AsRef::as_ref).filter(|member| {
+            member.state == MemberState::Discovered
+                && member.incarnation.is_none()
+                && member.topologies.iter().any(|topology| (self.is_source)(&topology.name))
+                && (self.may_match)(member)
+        }));
+        for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
+            match outage.kind {
+                OutageKind::Recovering => {}
+                OutageKind::Awaited => return Some(Unknown::Pending),
+                _ if reach.is_returning(outage, now) => return Some(Unknown::Pending),
+                _ if reach.is_cut_off_from(outage) => return Some(Unknown::Isolated),
+                // Heartbeats time out one by one, so this may be the first sign of an isolation.
+                OutageKind::Silent if now < outage.since + LOSS_SPREAD_MAX => return Some(Unknown::Isolated),
+                _ => {}
+            }
+        }
+
+        match (self.members, undescribed.first()) {
+            ([], Some(member)) => Some(Unknown::Undescribed(member.name.clone())),
+            _ => None,
+        }
+    }
+}

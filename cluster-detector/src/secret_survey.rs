@@ -1,0 +1,72 @@
+//! Asks the other daemons which secrets they hold, so that an operator can verify a rotation.
+//!
+//! Watchers are in no member list. Each member names those that watch it, and they are asked in turn.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use cluster_datagram::Endpoint;
+
+use crate::{
+    Detector,
+    message::{Body, ITEMS_MAX, Message, Secrets},
+};
+
+/// Maximum number of daemons in a survey.
+const DAEMONS_MAX: usize = 100_000;
+
+/// Both sides of the survey, without I/O.
+#[derive(Debug, Default)]
+pub struct SecretSurvey {
+    /// The local daemon's [fingerprints](cluster_datagram::Sessions::fingerprints).
+    pub own: Vec<u32>,
+    /// The fingerprints of the daemon at each address, once it has answered.
+    pub reports: BTreeMap<SocketAddr, Option<Vec<u32>>>,
+}
+
+impl SecretSurvey {
+    /// Discards the earlier answers.
+    pub fn begin(&mut self, detector: &Detector) {
+        let watchers = detector.subscribers.endpoints().map(|watcher| watcher.address);
+        self.reports = detector.addresses().chain(watchers).map(|address| (address, None)).collect();
+    }
+
+    /// Asks the daemons that haven't answered yet. Returns whether there are any.
+    pub fn ask(&self, detector: &mut Detector) -> bool {
+        let mut to = Vec::new();
+        for (address, _) in self.reports.iter().filter(|(_, report)| report.is_none()) {
+            to.extend(detector.transports().iter().map(|it| Endpoint { address: *address, transport: *it }));
+        }
+        let is_waiting = !to.is_empty();
+        detector.send(to, Body::SecretsRequest);
+        is_waiting
+    }
+
+    /// Handles the messages that belong to a survey.
+    pub fn handle_message(&mut self, detector: &mut Detector, from: Endpoint, message: &Message) {
+        match &message.body {
+            // The members name a watcher to itself too.
+            Some(Body::SecretsRequest) if detector.is_own(message) => {
+                self.reports.remove(&from.address);
+            }
+            Some(Body::SecretsRequest) => {
+                let mut watchers = Vec::from_iter(detector.subscribers.endpoints().map(|it| it.address));
+                // If they don't fit in a datagram, each member names other ones.
+                fastrand::Rng::with_seed(detector.id.0).shuffle(&mut watchers);
+                watchers.truncate(ITEMS_MAX);
+                detector
+                    .send(vec![from], Body::Secrets(Secrets { fingerprints: self.own.clone(), watchers }));
+            }
+            Some(Body::Secrets(Secrets { fingerprints, watchers })) => {
+                let Some(report) = self.reports.get_mut(&from.address) else { return };
+                *report = Some(fingerprints.clone());
+                for watcher in watchers.iter().take(DAEMONS_MAX.saturating_sub(self.reports.len())) {
+                    // The sender reaches the daemons on its own machine by loopback.
+                    let is_relative = watcher.ip().is_loopback() && !from.address.ip().is_loopback();
+                    let ip = if is_relative { from.address.ip() } else { watcher.ip() };
+                    self.reports.entry(SocketAddr::new(ip, watcher.port())).or_default();
+                }
+            }
+            _ => {}
+        }
+    }
+}

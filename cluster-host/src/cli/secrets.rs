@@ -1,0 +1,53 @@
+//! `cluster-host secrets`
+
+use std::io::Write;
+
+use clap::Args;
+use cluster_client::SecretHolder;
+
+use super::{
+    ApiArgs, CommandError, Exit,
+    output::{Colour, Table, plain},
+    print_error,
+};
+
+/// Show which secrets each member and watcher holds
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Secrets are shown by their position in this daemon's `secret`. Higher numbers are secrets that it doesn't have.
+The exit code is 0 only if all daemons answer, and have the same secrets in the same order.
+Run it after each step of a rotation.
+
+Examples:
+  cluster-host secrets")]
+pub(super) struct SecretsArgs {
+    /// Print a JSON list of {daemon, secrets}
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    api: ApiArgs,
+}
+
+pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
+    let holders = args.api.client()?.secrets().await?;
+    let Some(local) = holders.first() else {
+        print_error(&"the daemon has no failure detector, so it can't ask the others; set `secret`");
+        return Ok(Exit::Negative);
+    };
+
+    if args.json {
+        writeln!(out, "{}", serde_json::json!(holders))?;
+    } else {
+        let mut table = Table::new(["DAEMON", "SENDS WITH", "ACCEPTS"]);
+        for SecretHolder { daemon, secrets, .. } in &holders {
+            let numbers = Vec::from_iter(secrets.iter().map(|number| format!("#{number}")));
+            let first = numbers.first().map_or("no answer", String::as_str);
+            table.row([plain(daemon).into(), plain(first).into(), numbers.join(" ").into()]);
+        }
+        table.print(out, Colour::of_stdout())?;
+    }
+    out.flush()?;
+
+    let agree = holders.iter().all(|holder| holder.secrets == local.secrets);
+    Ok(if agree { Exit::Success } else { Exit::Negative })
+}

@@ -1,0 +1,182 @@
+//! Chooses the node's address among those of the machine, so that it stays the same across restarts.
+//!
+//! The daemon saves its choice as `ADDRESS/PREFIX INTERFACE`, in a file next to its state. The file can't be inside the
+//! node's own state directory, because the name of that directory contains the address.
+
+use std::{
+    fs, io,
+    net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket},
+    path::{Path, PathBuf},
+};
+
+use ipnet::IpNet;
+use serde_json::Value;
+
+use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
+use crate::{
+    io::atomic_file::atomic_write,
+    net::{InterfaceAddress, host_and_port},
+};
+
+/// `StateDirectory` of the systemd service. That of a further instance has `@NAME` appended.
+const SERVICE_STATE: &str = "/var/lib/cluster-host";
+
+/// What guides the choice, apart from `interface`.
+#[derive(Debug, Default)]
+pub(super) struct AddressHints {
+    /// File with the choice of the last start. `None` if no state is saved.
+    file: Option<PathBuf>,
+    /// Entries of `unicast`.
+    seeds: Vec<String>,
+}
+
+/// An address that was chosen for the node.
+#[derive(Debug, Clone)]
+pub(crate) struct DerivedAddress {
+    pub(crate) address: InterfaceAddress,
+    /// Whether it only stands in for the saved address, which may just be late. That is the case for an
+    /// address on another interface, such as a VPN's, and for a virtual IP, which has no subnet.
+    pub(crate) is_fallback: bool,
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl AddressHints {
+    /// Collects the hints from a configuration that hasn't been checked yet.
+    pub(super) fn new(config: &Value, path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Self {
+        let text = |pointer| config.pointer(pointer).and_then(Value::as_str);
+        let directory = match text("/state/directory") {
+            _ if config.pointer("/state/enabled") == Some(&Value::Bool(false)) => None,
+            Some(directory) => Some(path.with_file_name("").join(directory)),
+            // `check` and `doctor` lack the service's environment, and still have to agree with it.
+            None if env("STATE_DIRECTORY").is_none() => service_state(path).or_else(|| state_home(env)),
+            None => state_home(env),
+        };
+        let cluster = text("/cluster").unwrap_or(CLUSTER_DEFAULT);
+        let node = text("/node/name").or_else(|| text("/node/service")).unwrap_or_default();
+        let file = directory.map(|it| it.join(format!("{cluster}-{node}.address").replace('/', "_")));
+
+        let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
+        let lists = topologies.filter_map(|(_, topology)| topology.pointer("/config/unicast")?.as_array());
+        let seeds = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+        Self { file, seeds }
+    }
+
+    /// Chooses among the addresses that a selector accepts.
+    ///
+    /// # Errors
+    /// The candidates, if there are none, or several on a first start.
+    pub(super) fn choose<'a>(
+        &self,
+        all: &'a [InterfaceAddress],
+        selector: Option<&str>,
+    ) -> Result<DerivedAddress, Vec<&'a InterfaceAddress>> {
+        let saved = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+        let saved = saved.trim().split_once(' ').and_then(|(address, interface)| {
+            Some(InterfaceAddress {
+                interface: interface.to_owned(),
+                address: address.parse::<IpNet>().ok()?,
+            })
+        });
+        let saved = saved.as_ref();
+        let candidates = InterfaceAddress::candidates(all, selector);
+
+        let saved_ip = saved.map(|saved| saved.address.addr());
+        let kept = all.iter().find(|it| it.matches(selector) && Some(it.address.addr()) == saved_ip);
+        let chosen = match (kept, candidates.as_slice()) {
+            (Some(kept), _) => Some(kept),
+            (None, []) => None,
+            (None, [only]) => Some(*only),
+            (None, _) => self.leading_to_seeds(&candidates).or_else(|| {
+                // The machine has run the daemon before, so refusing to start would be the worst choice.
+                let interface = &saved?.interface;
+                candidates
+                    .iter()
+                    .find(|it| it.interface == *interface)
+                    .or_else(|| candidates.first())
+                    .copied()
+            }),
+        };
+
+        let address = chosen.ok_or(candidates)?.clone();
+        // If the operator selects another interface, the saved address no longer matters.
+        let is_single = |it: &InterfaceAddress| it.address.prefix_len() == it.address.max_prefix_len();
+        let is_fallback = kept.is_none()
+            && saved.is_some_and(|saved| {
+                let is_virtual_ip = is_single(&address) && !is_single(saved);
+                saved.matches(selector) && (saved.interface != address.interface || is_virtual_ip)
+            });
+        Ok(DerivedAddress { address, is_fallback, file: self.file.clone() })
+    }
+
+    /// Returns the candidate from which the kernel would send to the first seed that it has a route to.
+    fn leading_to_seeds<'a>(&self, candidates: &[&'a InterfaceAddress]) -> Option<&'a InterfaceAddress> {
+        self.seeds.iter().find_map(|seed| {
+            let source = source_address(host_and_port(seed).0).ok()?;
+            candidates.iter().find(|candidate| candidate.address.addr() == source).copied()
+        })
+    }
+}
+
+impl DerivedAddress {
+    /// Saves the choice for the next start. A fallback is never saved, so the node returns to its own address.
+    pub(crate) fn save(&self) -> io::Result<()> {
+        match &self.file {
+            Some(file) if !self.is_fallback => {
+                let InterfaceAddress { interface, address } = &self.address;
+                atomic_write(format!("{address} {interface}\n").as_bytes(), file, 0o644)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the state directory of the systemd service that runs a file, if this user can read it.
+fn service_state(config: &Path) -> Option<PathBuf> {
+    let config = std::path::absolute(config).ok()?;
+    let directory = match config.strip_prefix(SYSTEM_DIRECTORY).ok()?.file_stem()?.to_str()? {
+        "cluster" => SERVICE_STATE.to_owned(),
+        instance => format!("{SERVICE_STATE}@{instance}"),
+    };
+    fs::read_dir(&directory).is_ok().then(|| directory.into())
+}
+
+/// Asks the routing table. Connecting a UDP socket sends nothing.
+fn source_address(host: &str) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect(Vec::from_iter((host, 1).to_socket_addrs()?).as_slice())?;
+    Ok(socket.local_addr()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_saved_address_comes_first_and_ambiguity_only_stops_a_first_start() {
+        let both = "wg0=10.8.0.5/24 eth0=10.0.0.5/24";
+        for (machine, saved, expected) in [
+            (both, "", "ambiguous"),
+            (both, "10.0.0.5/24 eth0", "10.0.0.5 on eth0"),
+            (both, "10.0.0.4/24 eth0", "10.0.0.5 on eth0"),
+            (both, "10.0.0.4/24 ens3", "10.8.0.5 on wg0, fallback"),
+            ("wg0=10.8.0.5/24 br0=10.0.0.5/24", "10.0.0.5/24 eth0", "10.0.0.5 on br0"),
+            ("eth0=10.0.0.100/24 eth0=10.0.0.5/24", "10.0.0.5/24 eth0", "10.0.0.5 on eth0"),
+            ("eth0=10.0.0.100/32", "10.0.0.5/24 eth0", "10.0.0.100 on eth0, fallback"),
+            ("wg0=10.8.0.5/24", "10.0.0.5/24 eth0", "10.8.0.5 on wg0, fallback"),
+        ] {
+            let pairs = machine.split(' ').filter_map(|pair| pair.split_once('='));
+            let all = Vec::from_iter(pairs.map(|(name, address)| InterfaceAddress {
+                interface: name.to_owned(),
+                address: address.parse().unwrap(),
+            }));
+            let file = tempfile::NamedTempFile::new().unwrap();
+            fs::write(&file, saved).unwrap();
+
+            let hints = AddressHints { file: Some(file.path().to_owned()), seeds: Vec::new() };
+            let chosen = hints.choose(&all, None).map(|chosen| {
+                format!("{}{}", chosen.address, if chosen.is_fallback { ", fallback" } else { "" })
+            });
+            assert_eq!(chosen.as_deref().unwrap_or("ambiguous"), expected, "{machine} {saved}");
+        }
+    }
+}

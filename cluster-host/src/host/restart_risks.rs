@@ -1,0 +1,106 @@
+//! Finds out now what would go wrong at the next restart, while the running daemon still hides it.
+//!
+//! Seeds that don't answer are such a risk too. They make their topology `degraded`, which has its own alert.
+
+use std::path::Path;
+
+use cluster_client::{RestartRisk, SecretHolder};
+use cluster_core::{Readiness, Snapshot};
+use tokio::task::spawn_blocking;
+
+use crate::{
+    config::{Config, ConfigErrors, address::DerivedAddress},
+    controller::ConfigReloader,
+    state::StateHealth,
+};
+
+const CHECK_HELP: &str = "run 'cluster-host reload', and fix what it reports";
+
+/// Finds changes that a restart would lose.
+pub(super) fn of_state(
+    health: &StateHealth,
+    directory: Option<&Path>,
+    snapshot: &Snapshot,
+) -> Option<RestartRisk> {
+    // Writing to the open files still succeeds then.
+    if directory.is_some_and(|directory| !directory.exists()) {
+        return Some(risk(
+            "the state directory was deleted, so a restart would lose all that it held".to_owned(),
+            "restart the daemon, and then repeat any `drain` and `attributes`",
+        ));
+    }
+    if let StateHealth::Failing(reason) = health {
+        return Some(risk(
+            format!("the state directory can't be written, so a restart would begin with old data: {reason}"),
+            "free some space on its disk, and check its permissions",
+        ));
+    }
+
+    let local = &snapshot.members.values().find(|member| member.is_self)?.evidence;
+    let has_changes = local.readiness == Readiness::Leaving || !local.runtime_attributes.is_empty();
+    (*health == StateHealth::Off && has_changes).then(|| {
+        risk(
+            "no state is saved, so a restart would undo the node's drain and runtime attributes".to_owned(),
+            "set `directory` in [state], and don't disable it",
+        )
+    })
+}
+
+/// Reads the files that a start needs. Returns the number of secrets.
+pub(super) async fn of_files(reloader: &ConfigReloader) -> Result<usize, RestartRisk> {
+    let file = reloader.config.clone();
+    let read = spawn_blocking(move || read_files(&file)).await;
+    let (config, secrets) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
+
+    if let (Some(next), Some(node)) = (config.node, &reloader.node)
+        && next.name != *node
+    {
+        let help =
+            "restore the machine's address or host name, or restart the daemon at a time that suits you";
+        return Err(risk(format!("after a restart, {node} would be {}", next.name), help));
+    }
+    // Plugins are expensive to check, and the last reload has done that.
+    if *reloader.refused().borrow() || (!config.reload.watch && reloader.is_outdated().await) {
+        return Err(risk(
+            "the daemon doesn't run the configuration or the plugins on disk".to_owned(),
+            CHECK_HELP,
+        ));
+    }
+    Ok(secrets)
+}
+
+fn read_files(file: &Path) -> Result<(Config, usize), RestartRisk> {
+    let fails =
+        |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
+    let loaded = Config::load(file, &|name| std::env::var(name).ok());
+    let loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
+    if let Some(DerivedAddress { address, is_fallback: true, file: Some(file) }) = loaded.derived_address {
+        let help = format!("restore it, or delete {} to accept the new one", file.display());
+        return Err(risk(
+            format!("the node's saved address is gone, so it would start with {address}"),
+            &help,
+        ));
+    }
+
+    let config = loaded.config;
+    if let Err(error) = config.api.access().load() {
+        return Err(fails(&error, "restore the file, and let the daemon's user read it"));
+    }
+    let secrets = config.failure_detector.as_ref().map(|detector| detector.secrets()).transpose();
+    let secrets =
+        secrets.map_err(|reason| fails(&reason, "restore the secret, and let the daemon's user read it"))?;
+    Ok((config, secrets.map_or(0, |secrets| secrets.len())))
+}
+
+/// Finds daemons that still talk to this one only because their session is older than its first secret.
+pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<RestartRisk> {
+    let behind = holders.iter().find(|it| !it.secrets.is_empty() && !it.secrets.contains(&1))?;
+    Some(risk(
+        format!("{} doesn't accept the secret that this daemon sends with", behind.daemon),
+        "run 'cluster-host secrets', and add the new secret everywhere before you put it first",
+    ))
+}
+
+fn risk(reason: String, help: &str) -> RestartRisk {
+    RestartRisk { reason, help: help.to_owned() }
+}
