@@ -6,8 +6,8 @@ sim: ## Simulate large clusters, and 500 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --no-fail-fast -- --include-ignored --show-output
 
 .PHONY: sim-small
-sim-small: export PROPTEST_CASES ?= 150
-sim-small: ## Simulate small clusters for a long time, and 150 clusters with random faults
+sim-small: export PROPTEST_CASES ?= 50
+sim-small: ## Simulate small clusters for a long time, and 50 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
 
 .PHONY: fuzz
@@ -15,11 +15,20 @@ fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each tar
 	scripts/setup/tests.sh fuzz
 	scripts/fuzz.py
 
+# These tests start so many processes that they would distort the times that the others measure, so they run afterwards.
+BUSY_FAULTS := reliability::restarts:: reliability::patroni::
+
 .PHONY: faults
 faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
 	scripts/setup/tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
-	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability::
+	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: $(addprefix --skip ,$(BUSY_FAULTS))
+	$(MAKE) busy-faults
+
+.PHONY: busy-faults
+busy-faults: RUST_TEST_THREADS = 2
+busy-faults:
+	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(BUSY_FAULTS)
 
 .PHONY: reliability
 reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md

@@ -114,7 +114,7 @@ dist)
     # The Buildah of Debian 12 does not define TARGETARCH for FROM. The newer version requires netavark.
     conda_environment buildah buildah=1.43.0
     ;;
-faults) install_packages libfaketime postgresql ;;
+faults) install_packages libfaketime postgresql patroni python3-etcd etcd-server ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 deny) conda_environment deny cargo-deny=0.19.0 ;;
 bench) install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs ;;

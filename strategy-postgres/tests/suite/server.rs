@@ -215,7 +215,7 @@ fn has_other_users() -> bool {
 }
 
 /// Returns the path of a program of the server on the `PATH`, or else of the newest version of Debian.
-fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let path = env::var_os("PATH").unwrap_or_default();
     if let Some(initdb) = env::split_paths(&path).find_map(|it| it.join("initdb").canonicalize().ok()) {
         return initdb.with_file_name(name);

@@ -1,5 +1,6 @@
 //! Ways in which other programs read the members: HTTP, DNS, probes, metrics and the web page.
 
+mod alerts;
 mod dns_interface;
 mod endpoints;
 mod many_clients;

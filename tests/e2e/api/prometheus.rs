@@ -96,8 +96,18 @@ fn expressions(value: &Value, found: &mut Vec<String>) {
     }
 }
 
+/// Returns our alert rules, with this delay in place of each `for`.
+pub(super) fn rules_with_delay(delay: &str) -> String {
+    let rules = fs::read_to_string(deploy("prometheus/cluster-host.rules.yml")).unwrap();
+    let with_delay = |line: &str| match line.trim().strip_prefix("for: ") {
+        Some(_) => format!("        for: {delay}\n"),
+        None => format!("{line}\n"),
+    };
+    rules.lines().map(with_delay).collect()
+}
+
 /// A Prometheus server. It ends when this value is dropped.
-struct Prometheus {
+pub(super) struct Prometheus {
     process: Process,
     client: Client,
     _scratch: TempDir,
@@ -107,14 +117,12 @@ impl Prometheus {
     /// Starts Prometheus with these `scrape_configs`. It scrapes each second, and evaluates our alert rules
     /// without their delays.
     fn start(scrapes: &str) -> Self {
+        Self::with_rules(scrapes, &rules_with_delay("0s"))
+    }
+
+    pub(super) fn with_rules(scrapes: &str, rules: &str) -> Self {
         let scratch = private_directory();
-        let rules = fs::read_to_string(deploy("prometheus/cluster-host.rules.yml")).unwrap();
-        let without_delay = |line: &str| match line.trim().strip_prefix("for: ") {
-            Some(_) => "        for: 0s\n".to_owned(),
-            None => format!("{line}\n"),
-        };
-        fs::write(scratch.path().join("rules.yml"), rules.lines().map(without_delay).collect::<String>())
-            .unwrap();
+        fs::write(scratch.path().join("rules.yml"), rules).unwrap();
         let config = format!(
             "global: {{ scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s }}\n\
              rule_files: [rules.yml]\n{scrapes}"
@@ -150,24 +158,28 @@ impl Prometheus {
     }
 
     /// Returns the values of an expression, sorted.
-    fn query(&self, expression: &str) -> Option<Vec<f64>> {
+    pub(super) fn query(&self, expression: &str) -> Option<Vec<f64>> {
         let mut values: Vec<f64> = self.instances(expression)?.into_iter().map(|(_, value)| value).collect();
         values.sort_by(f64::total_cmp);
         Some(values)
     }
 
-    /// Returns the names and instances of all firing alerts.
-    fn firing(&self) -> Option<Vec<(String, String)>> {
+    /// Returns the names and instances of all firing alerts. An alert about a whole cluster has the cluster's
+    /// name in place of an instance.
+    pub(super) fn firing(&self) -> Option<Vec<(String, String)>> {
         let answer = self.get("/api/v1/alerts")?;
         let alerts = answer["data"]["alerts"].as_array()?;
         let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
-        let text =
-            |alert: &Value, label: &str| alert["labels"][label].as_str().unwrap_or_default().to_owned();
-        Some(firing.map(|alert| (text(alert, "alertname"), text(alert, "instance"))).collect())
+        let summary = |alert: &Value| {
+            let labels = &alert["labels"];
+            let about = labels["instance"].as_str().or_else(|| labels["cluster"].as_str());
+            Some((labels["alertname"].as_str()?.to_owned(), about?.to_owned()))
+        };
+        firing.map(summary).collect()
     }
 
     #[track_caller]
-    fn wait<T>(&self, what: &str, mut find: impl FnMut(&Self) -> Option<T>) -> T {
+    pub(super) fn wait<T>(&self, what: &str, mut find: impl FnMut(&Self) -> Option<T>) -> T {
         self.process.wait_for(what, || find(self))
     }
 }

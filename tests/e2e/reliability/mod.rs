@@ -3,6 +3,8 @@
 
 mod cluster;
 mod machine;
+mod patroni;
+mod restarts;
 mod sources;
 
 use std::{

@@ -1,0 +1,436 @@
+//! Every alert in `deploy/prometheus/cluster-host.rules.yml` fires when a real daemon has the fault that it
+//! describes. Each fault has its own cluster, so they can all happen at the same time.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use test_support::{
+    DEADLINE, now, pause,
+    server::{Reply, Server},
+    write_file,
+};
+
+use super::prometheus::{Prometheus, rules_with_delay};
+use crate::harness::{
+    clients::metric,
+    host::{BASIC, GOSSIP, Host, Launch, Plugins, children, cluster_host, list_shipped, outcome},
+    lab::{self, GOSSIP_PORT, Lab, tool},
+};
+
+const MACHINES: usize = 20;
+const PROBE_PORT: u16 = 4445;
+const SECRET: &str = "secret = \"the secret of the tests\"";
+const WRONG_SECRET: &str = "secret = \"the secret of another cluster\"";
+const NO_MULTICAST: &str = "ip daddr 224.0.0.0/4 drop";
+
+/// Parts of the rules that would take too long, and their replacements.
+const SHORTCUTS: [(&str, &str); 4] =
+    [("[5m]", "[15s]"), ("[10m]", "[5s]"), ("> 900", "> 5"), ("> 8000", "> 500")];
+
+/// The name of an alert, and the daemon or the cluster that it's about.
+type Alert = (String, String);
+
+/// Running daemons that are healthy until `inject` is called.
+struct Fault<'a> {
+    alerts: Vec<Alert>,
+    inject: Box<dyn FnMut() + 'a>,
+}
+
+/// Hands out the lab's machines, and remembers them for Prometheus.
+struct Site<'a> {
+    lab: &'a Lab,
+    plugins: Plugins,
+    /// The daemons' names, in the order of their machines. Prometheus uses them as the label `instance`.
+    daemons: Vec<String>,
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
+    lab::run(MACHINES, |lab| {
+        let mut site = Site::new(lab);
+        let mut faults = [
+            maintenance(&mut site),
+            killed_daemon(&mut site),
+            partition(&mut site),
+            dead_application(&mut site),
+            wrong_secret_by_multicast(&mut site),
+            wrong_secret_with_seeds(&mut site),
+            deleted_secret(&mut site),
+            broken_sources(&mut site),
+            crashing_plugin(&mut site),
+            damaged_plugin_file(&mut site),
+            invalid_config(&mut site),
+            stuck_consumers(&mut site),
+            full_disk(&mut site),
+        ];
+        let expected: BTreeSet<Alert> = faults.iter().flat_map(|fault| fault.alerts.clone()).collect();
+
+        let rules = quick_rules();
+        for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+            assert!(
+                expected.iter().any(|(covered, _)| covered == name),
+                "no fault in this test causes {name}"
+            );
+        }
+
+        // Some alerts compare with earlier samples, so Prometheus has to see the healthy daemons first.
+        let prometheus = Prometheus::with_rules(&site.scrape_config(), &rules);
+        prometheus.wait("all daemons to be ready, without any alert", |server| {
+            let are_ready = server.query("cluster_ready")? == vec![1.0; site.daemons.len()];
+            (are_ready && server.query("ALERTS")?.is_empty()).then_some(())
+        });
+
+        for fault in &mut faults {
+            (fault.inject)();
+        }
+        let firing = wait_firing(&prometheus, &expected);
+
+        let false_alarms: Vec<_> = firing.iter().filter(|(_, about)| about.starts_with("healthy")).collect();
+        assert!(false_alarms.is_empty(), "alerts for a healthy cluster: {false_alarms:?}");
+    });
+}
+
+fn quick_rules() -> String {
+    let mut rules = rules_with_delay("3s");
+    for (slow, quick) in SHORTCUTS {
+        assert!(rules.contains(slow), "the rules no longer contain {slow}");
+        rules = rules.replace(slow, quick);
+    }
+    rules
+}
+
+/// Waits until all these alerts fire together, and returns everything that fires then.
+fn wait_firing(prometheus: &Prometheus, expected: &BTreeSet<Alert>) -> BTreeSet<Alert> {
+    let deadline = now() + DEADLINE;
+    loop {
+        let firing: BTreeSet<Alert> = prometheus.firing().into_iter().flatten().collect();
+        let missing: Vec<_> = expected.difference(&firing).collect();
+        if missing.is_empty() {
+            return firing;
+        }
+
+        assert!(now() < deadline, "these alerts don't fire: {missing:?}\nthese do: {firing:?}");
+        pause();
+    }
+}
+
+/// Planned maintenance is no fault, so this cluster must stay quiet.
+fn maintenance<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let [serving, held] = site.start_pair("healthy");
+
+    let topology = gossip_topology(&format!("unicast = [\"{}\"]", site.address("healthy-1")));
+    let config = format!("cluster = \"healthy\"\n{SECRET}\n{topology}");
+    let watcher = site.start("healthy-watcher", &config);
+
+    Fault::new(&[], move || {
+        run(&held, "drain --hold --reason upgrade");
+        for daemon in [&serving, &watcher] {
+            daemon.wait("the drain", |view| view.up().len() == 1);
+        }
+    })
+}
+
+fn killed_daemon<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let daemons = site.start_pair("killed");
+
+    let alerts = [("ClusterMembersDown", "killed-1"), ("ClusterHostDown", "killed-2")];
+    Fault::new(&alerts, move || daemons.last().unwrap().kill())
+}
+
+fn partition<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let daemons = site.start_pair("split");
+    let lab = site.lab;
+    let machine = site.machine("split-2");
+
+    Fault::new(&[("ClusterSplit", "split")], move || {
+        lab.filter(machine, &format!("tcp dport {PROBE_PORT} accept\ndrop"));
+        for daemon in &daemons {
+            daemon.wait("the partition", |view| view.up().len() == 1);
+        }
+    })
+}
+
+fn dead_application<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let config = "cluster = \"shop\"\nnode = { service = \"web\", port = 8080, check.http = \"/health\" }";
+    let daemon = site.start("web", config);
+
+    let address = SocketAddr::from(([0, 0, 0, 0], 8080));
+    let mut application =
+        Some(site.lab.within(site.machine("web"), || Server::at(address, |_| Reply::ok(""))));
+
+    let alerts =
+        [("ClusterServiceDown", "shop"), ("ClusterLocalNodeDown", "web"), ("ClusterHostNotReady", "web")];
+    Fault::new(&alerts, move || {
+        drop(application.take());
+        daemon.wait("the failed check", |view| view.up().is_empty());
+    })
+}
+
+fn wrong_secret_by_multicast<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    // On their own port, these daemons don't hear the other clusters' heartbeats.
+    let topology = gossip_topology(&format!("port = {}", GOSSIP_PORT + 1));
+    let config = format!("cluster = \"multicast\"\n{SECRET}\nnode.service = \"web\"\n{topology}");
+
+    let daemons = ["multicast-1", "multicast-2"].map(|name| {
+        let daemon = site.start(name, &config);
+        site.lab.filter(site.machine(name), "");
+        daemon
+    });
+    wrong_secret(daemons, "multicast-1")
+}
+
+fn wrong_secret_with_seeds<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    wrong_secret(site.start_pair("seeds"), "seeds-1")
+}
+
+/// The second daemon is reinstalled with the wrong secret, and the first one must report it.
+fn wrong_secret<'a>(daemons: [Host; 2], first_name: &str) -> Fault<'a> {
+    let [first, mut second] = daemons;
+
+    Fault::new(&[("ClusterDatagramsRejected", first_name)], move || {
+        first.wait("both members", |view| view.up().len() == 2);
+        second.terminate();
+
+        let config = fs::read_to_string(second.config_file()).unwrap();
+        write_file(&second.config_file(), &config.replace(SECRET, WRONG_SECRET));
+        second.restart();
+    })
+}
+
+fn deleted_secret<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let file = "/run/secret";
+    assert!(cluster_host(&["keygen", file]).status.success());
+    let daemon =
+        site.start("no-secret", &format!("secret = {{ file = {file:?} }}\nnode.name = \"app@host\""));
+
+    Fault::new(&[("ClusterRestartAtRisk", "no-secret")], move || {
+        fs::remove_file(file).unwrap();
+
+        // Without a request, the daemon would take up to 30 s to look.
+        daemon.client().get("/v1/restart-risks").unwrap();
+    })
+}
+
+/// One source disappears, one becomes empty, and one lists a node that accepts no connections.
+fn broken_sources<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let config = [
+        file_topology("deleted", &json!(["a@127.0.0.1"]), "connect = \"none\""),
+        file_topology("emptied", &json!(["b@127.0.0.1"]), "connect = \"none\""),
+        file_topology("refusing", &json!([]), "connect = { tcp = { port = 1 } }"),
+    ];
+    let daemon = site.start("sources", &config.concat());
+
+    let alerts = [
+        ("ClusterTopologyUnhealthy", "sources"),
+        ("ClusterDiscoveryOutdated", "sources"),
+        ("ClusterMembersMissing", "sources"),
+        ("ClusterMembersNeverUp", "sources"),
+    ];
+    Fault::new(&alerts, move || {
+        fs::remove_file(source("deleted")).unwrap();
+        write_file(&source("emptied"), "[]");
+        write_file(&source("refusing"), r#"["c@127.0.0.1"]"#);
+        daemon.wait_health("deleted", "degraded", &[]);
+    })
+}
+
+fn crashing_plugin<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let options = r#"
+        connect = "none"
+        opts = { isolation.process.read = ["/run"], restart_delay = "50ms", max_restarts = 100 }"#;
+    let daemon = site.start("crashing", &file_topology("crashing", &json!([]), options));
+
+    Fault::new(&[("ClusterRestarts", "crashing")], move || {
+        let mut killed = Vec::new();
+        while killed.len() < 5 {
+            let plugin = daemon.wait_for("a new plugin process", || {
+                children(&daemon).into_iter().find(|child| !killed.contains(child))
+            });
+
+            kill_process(Pid::from_raw(plugin.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+            killed.push(plugin);
+        }
+    })
+}
+
+fn damaged_plugin_file<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let plugins = Plugins::with(&[]);
+    let launch = site.prepare("damaged", "node.name = \"app@host\"");
+    let daemon = Host::start(Launch { plugins: plugins.path().to_owned(), ..launch });
+
+    Fault::new(&[("ClusterPluginRejected", "damaged")], move || {
+        write_file(&plugins.path().join(BASIC), "half a download");
+        daemon.cli("reload");
+    })
+}
+
+fn invalid_config<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let daemon = site.start("invalid", "node.name = \"app@host\"");
+
+    Fault::new(&[("ClusterReloadRejected", "invalid")], move || {
+        write_file(&daemon.config_file(), "[node");
+        assert!(!daemon.cli("reload").status.success());
+    })
+}
+
+/// Two hooks fail and a subscriber stops reading, while many members change.
+fn stuck_consumers<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let hooks = r#"
+        [[on_event]]
+        name = "persistent"
+        command = ["false"]
+        nodes = ["app@*"]
+
+        [[on_event]]
+        name = "impatient"
+        command = ["false"]
+        nodes = ["app@*"]
+        give_up_after = "1s""#;
+    let topology = file_topology("busy", &json!([]), "connect = \"none\"");
+    let daemon = site.start("consumers", &format!("{topology}{hooks}"));
+    let mut subscribers = Vec::new();
+
+    let alerts = [
+        ("ClusterHookLagging", "consumers"),
+        ("ClusterHookGaveUp", "consumers"),
+        ("ClusterSubscriberLagging", "consumers"),
+    ];
+    Fault::new(&alerts, move || {
+        subscribers.push(daemon.client().stream("/v1/events").unwrap());
+
+        // The subscriber only falls behind once its socket's buffers are full.
+        let mut version = 0;
+        while metric(&daemon, "cluster_subscriber_lag_events") < 1_000 {
+            version += 1;
+            change_all_nodes(&daemon, "busy", version);
+        }
+    })
+}
+
+fn full_disk<'a>(site: &mut Site<'a>) -> Fault<'a> {
+    let disk = "/run/disk";
+    fs::create_dir(disk).unwrap();
+    tool("mount", &["-t", "tmpfs", "-o", "size=8m,mode=700", "tmpfs", disk], "");
+
+    let topology = file_topology("growing", &json!([]), "connect = \"none\"");
+    let daemon = site.start("full", &format!("state.directory = {disk:?}\n{topology}"));
+
+    Fault::new(&[("ClusterStateNotSaved", "full")], move || {
+        let mut filler = File::create(Path::new(disk).join("filler")).unwrap();
+        io::copy(&mut io::repeat(1), &mut filler).unwrap_err();
+        change_all_nodes(&daemon, "growing", 1);
+    })
+}
+
+impl<'a> Fault<'a> {
+    /// `inject` owns the daemons, so they run for as long as the fault exists.
+    fn new(alerts: &[(&str, &str)], inject: impl FnMut() + 'a) -> Self {
+        let alerts = alerts.iter().map(|&(name, about)| (name.to_owned(), about.to_owned())).collect();
+        Self { alerts, inject: Box::new(inject) }
+    }
+}
+
+impl<'a> Site<'a> {
+    fn new(lab: &'a Lab) -> Self {
+        // Prometheus runs on the switch.
+        tool("ip", &["address", "add", "10.77.0.254/16", "dev", "left"], "");
+        list_shipped();
+
+        Self { lab, plugins: Plugins::with(&[GOSSIP, BASIC]), daemons: Vec::new() }
+    }
+
+    /// Starts the daemons `CLUSTER-1` and `CLUSTER-2`, and waits until they have met. The first is the seed.
+    fn start_pair(&mut self, cluster: &str) -> [Host; 2] {
+        let seed = self.lab.address(self.daemons.len() + 1);
+        let topology = gossip_topology(&format!("unicast = [\"{seed}\"]"));
+        let config = format!("cluster = {cluster:?}\n{SECRET}\nnode.service = \"web\"\n{topology}");
+
+        let daemons = [1, 2].map(|number| self.start(&format!("{cluster}-{number}"), &config));
+        for daemon in &daemons {
+            daemon.wait("both members", |view| view.up().len() == 2);
+        }
+        daemons
+    }
+
+    fn start(&mut self, name: &str, config: &str) -> Host {
+        Host::start(self.prepare(name, config))
+    }
+
+    /// Takes the next machine for a daemon. It receives no multicast.
+    fn prepare(&mut self, name: &str, config: &str) -> Launch {
+        self.daemons.push(name.to_owned());
+        let machine = self.machine(name);
+        self.lab.filter(machine, NO_MULTICAST);
+
+        Launch {
+            config: format!("api.probe_listen = \"0.0.0.0:{PROBE_PORT}\"\n{config}"),
+            plugins: self.plugins.path().to_owned(),
+            starter: self.lab.starter(machine),
+            ..Launch::default()
+        }
+    }
+
+    fn scrape_config(&self) -> String {
+        let target = |name: &String| {
+            let address = format!("{}:{PROBE_PORT}", self.address(name));
+            json!({ "targets": [address], "labels": { "instance": name } })
+        };
+        let targets: Value = self.daemons.iter().map(target).collect();
+
+        format!("scrape_configs:\n- job_name: cluster-host\n  static_configs: {targets}\n")
+    }
+
+    fn address(&self, name: &str) -> String {
+        self.lab.address(self.machine(name)).to_string()
+    }
+
+    fn machine(&self, name: &str) -> usize {
+        1 + self.daemons.iter().position(|daemon| daemon == name).unwrap()
+    }
+}
+
+fn gossip_topology(options: &str) -> String {
+    format!(
+        "[topologies.lan]\nstrategy = \"authenticated_gossip\"\nconnect = \"none\"\nconfig = {{ {options} }}\n"
+    )
+}
+
+/// Writes a list of nodes, and returns a topology that reads it and has these additional lines.
+fn file_topology(name: &str, nodes: &Value, lines: &str) -> String {
+    let path = source(name);
+    write_file(&path, &nodes.to_string());
+
+    format!(
+        "[topologies.{name}]\nstrategy = \"file\"\nconfig = {{ path = {path:?}, interval = \"100ms\" }}\n{lines}\n"
+    )
+}
+
+fn source(topology: &str) -> PathBuf {
+    PathBuf::from(format!("/run/{topology}.json"))
+}
+
+/// Lists 200 nodes with a new version in a topology's file, and waits until the daemon has read it.
+fn change_all_nodes(daemon: &Host, topology: &str, version: u32) {
+    let version = version.to_string();
+    let node =
+        |number| json!({ "name": format!("app@10.78.0.{number}"), "attributes": { "version": version } });
+    let nodes: Value = (1..=200).map(node).collect();
+    write_file(&source(topology), &nodes.to_string());
+
+    daemon.wait("the new version", |view| {
+        view.members.values().any(|member| member["attributes"]["version"] == *version)
+    });
+}
+
+fn run(daemon: &Host, command: &str) {
+    let (code, out, errors) = outcome(&daemon.cli(command));
+    assert_eq!(code, Some(0), "{command}: {out}{errors}");
+}

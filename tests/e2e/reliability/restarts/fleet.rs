@@ -1,0 +1,505 @@
+//! A cluster that is set up as in `docs/guides/services.md`: four instances, of which two are seeds, and a
+//! watcher. Its network has no multicast.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use test_support::{
+    server::{Reply, Server},
+    write_file,
+};
+
+use crate::harness::{
+    host::{Host, Launch, outcome},
+    lab::{Lab, tool},
+    recipe,
+};
+
+/// The machines of a cluster are numbered from 0, wherever they are in the lab.
+pub(super) const MACHINES: usize = 5;
+pub(super) const WATCHER: usize = 4;
+const SEEDS: [usize; 2] = [0, 1];
+/// The first tag is in the config file, so the others override it.
+pub(super) const TAGS: [&str; 3] = ["stable", "canary", "blue"];
+const NO_MULTICAST: &str = "ip daddr 224.0.0.0/4 drop";
+
+/// How a daemon or a machine stops.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Stop {
+    Clean,
+    Abrupt,
+}
+
+pub(super) struct Fleet<'a> {
+    site: Site<'a>,
+    machines: Vec<Machine>,
+}
+
+/// What the daemons of a cluster show, in a form that can be compared with another cluster.
+#[derive(Default)]
+pub(super) struct Picture {
+    pub(super) answers: BTreeMap<String, String>,
+    /// Signs that an answer isn't final yet.
+    pub(super) doubts: Vec<String>,
+}
+
+/// The part of the lab that belongs to one cluster.
+struct Site<'a> {
+    lab: &'a Lab,
+    name: &'static str,
+    /// The lab's number for machine 0.
+    first_host: usize,
+}
+
+struct Machine {
+    daemon: Host,
+    application: Option<Server>,
+    is_healthy: Arc<AtomicBool>,
+    drain: Drain,
+    /// The attributes that were set or removed at run time.
+    attributes: BTreeMap<&'static str, Option<String>>,
+    has_vpn: bool,
+    fate: Fate,
+    boots: usize,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Drain {
+    None,
+    Plain,
+    Held { reason: String },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Living,
+    Destroyed,
+    Forgotten,
+}
+
+impl<'a> Fleet<'a> {
+    pub(super) fn start(lab: &'a Lab, name: &'static str, first_host: usize) -> Self {
+        let site = Site { lab, name, first_host };
+        let machines = (0..MACHINES).map(|machine| site.install(machine)).collect();
+        Self { site, machines }
+    }
+
+    pub(super) fn wait_formed(&self) {
+        let nodes: Vec<String> =
+            self.instances().into_iter().map(|machine| self.site.node(machine)).collect();
+        for machine in &self.machines {
+            machine.daemon.wait_up(&nodes);
+        }
+    }
+
+    /// Returns the machines that haven't been destroyed.
+    pub(super) fn living(&self) -> Vec<usize> {
+        (0..MACHINES).filter(|&machine| self.machines[machine].fate == Fate::Living).collect()
+    }
+
+    /// Returns the living machines that have an application.
+    pub(super) fn instances(&self) -> Vec<usize> {
+        self.living().into_iter().filter(|&machine| machine != WATCHER).collect()
+    }
+
+    pub(super) fn has_vpn(&self, machine: usize) -> bool {
+        self.machines[machine].has_vpn
+    }
+
+    /// Runs a command that must succeed.
+    fn run(&self, machine: usize, command: &str) {
+        let (code, out, errors) = outcome(&self.machines[machine].daemon.cli(command));
+        assert_eq!(
+            code,
+            Some(0),
+            "`{command}` on machine {machine} of the {}: {out}{errors}",
+            self.site.name
+        );
+    }
+
+    pub(super) fn drain(&mut self, machine: usize) {
+        self.run(machine, "drain");
+
+        // A stop hook that drains must not weaken a hold.
+        if self.machines[machine].drain == Drain::None {
+            self.machines[machine].drain = Drain::Plain;
+        }
+    }
+
+    pub(super) fn hold(&mut self, machine: usize, reason: &str) {
+        self.run(machine, &format!("drain --hold --reason {reason}"));
+        self.machines[machine].drain = Drain::Held { reason: reason.to_owned() };
+    }
+
+    pub(super) fn cancel_drain(&mut self, machine: usize) {
+        self.run(machine, "drain --cancel");
+        self.machines[machine].drain = Drain::None;
+    }
+
+    pub(super) fn set_attribute(&mut self, machine: usize, key: &'static str, value: &str) {
+        self.run(machine, &format!("attributes {key}={value}"));
+        self.machines[machine].attributes.insert(key, Some(value.to_owned()));
+    }
+
+    pub(super) fn remove_attribute(&mut self, machine: usize, key: &'static str) {
+        self.run(machine, &format!("attributes --remove {key}"));
+        self.machines[machine].attributes.insert(key, None);
+    }
+
+    pub(super) fn reload(&self, machine: usize, zone: &str) {
+        write_file(&self.machines[machine].daemon.config_file(), &self.site.instance_config(zone));
+        self.run(machine, "reload");
+    }
+
+    pub(super) fn set_health(&self, machine: usize, is_healthy: bool) {
+        self.machines[machine].is_healthy.store(is_healthy, Ordering::Relaxed);
+    }
+
+    pub(super) fn stop_application(&mut self, machine: usize) {
+        self.machines[machine].application = None;
+    }
+
+    /// Replaces the application with a healthy one.
+    pub(super) fn restart_application(&mut self, machine: usize) {
+        self.stop_application(machine);
+        self.set_health(machine, true);
+        self.start_application(machine);
+    }
+
+    fn start_application(&mut self, number: usize) {
+        let machine = &mut self.machines[number];
+        machine.application = self.site.serve(number, &machine.is_healthy);
+
+        if machine.drain == Drain::Plain {
+            machine.drain = Drain::None;
+        }
+    }
+
+    pub(super) fn add_vpn(&mut self, machine: usize) {
+        let host = self.site.host(machine);
+        let commands = format!(
+            "link add tailscale0 up type veth peer name tunnel\n\
+             link set tunnel up\n\
+             address add 100.64.0.{host}/32 dev tailscale0\n"
+        );
+        tool("ip", &["-netns", &format!("n{host}"), "-batch", "-"], &commands);
+        self.machines[machine].has_vpn = true;
+    }
+
+    pub(super) fn destroy(&mut self, machine: usize) {
+        self.power_off(machine, Stop::Abrupt);
+        self.machines[machine].fate = Fate::Destroyed;
+    }
+
+    /// Runs `forget` on the machine `operator`, as soon as its daemon shows that `machine` is dead.
+    pub(super) fn forget(&mut self, machine: usize, operator: usize) {
+        let node = self.site.node(machine);
+        self.machines[operator]
+            .daemon
+            .wait(&format!("{node} to be dead"), |view| view.members.get(&node).is_some_and(is_dead));
+
+        self.run(operator, &format!("forget {node}"));
+        self.machines[machine].fate = Fate::Forgotten;
+    }
+
+    pub(super) fn stop_daemon(&self, machine: usize, stop: Stop) {
+        let daemon = &self.machines[machine].daemon;
+        match stop {
+            Stop::Clean => assert!(daemon.terminate().success()),
+            Stop::Abrupt => daemon.kill(),
+        }
+    }
+
+    pub(super) fn start_daemon(&mut self, machine: usize) {
+        self.machines[machine].daemon.restart_with_state();
+    }
+
+    pub(super) fn power_off(&mut self, machine: usize, stop: Stop) {
+        let daemon = &self.machines[machine].daemon;
+        if matches!(stop, Stop::Clean) {
+            // The systemd unit sends this signal when the system shuts down.
+            daemon.signal(Signal::QUIT);
+            assert!(daemon.wait_end().success());
+        }
+
+        self.site.lab.filter(self.site.host(machine), "drop");
+        if matches!(stop, Stop::Abrupt) {
+            daemon.kill();
+        }
+        self.stop_application(machine);
+    }
+
+    /// Boots a machine. An application that failed its check before still does.
+    pub(super) fn boot(&mut self, machine: usize) {
+        self.machines[machine].attributes.clear();
+        self.machines[machine].boots += 1;
+        self.site.write_boot_id(machine, self.machines[machine].boots);
+        self.site.lab.filter(self.site.host(machine), NO_MULTICAST);
+
+        self.start_daemon(machine);
+        self.start_application(machine);
+    }
+
+    /// Gives a running machine the documented effects of a reboot.
+    pub(super) fn end_what_a_reboot_ends(&mut self, machine: usize) {
+        if machine == WATCHER {
+            return;
+        }
+
+        if self.machines[machine].drain == Drain::Plain {
+            self.cancel_drain(machine);
+        }
+        self.set_attribute(machine, "tags", TAGS[0]);
+        self.remove_attribute(machine, "version");
+    }
+
+    pub(super) fn wait_not_up(&self, machine: usize) {
+        let node = self.site.node(machine);
+        let watcher = &self.machines[WATCHER].daemon;
+        watcher.wait(&format!("{node} not to be up"), |view| view.state(&node) != Some("up"));
+    }
+
+    /// Waits until every daemon shows the state that the actions so far have given a machine.
+    pub(super) fn wait_noticed(&self, number: usize) {
+        if number == WATCHER {
+            return;
+        }
+
+        let node = self.site.node(number);
+        let machine = &self.machines[number];
+        let what = format!(
+            "the {} to show {node} as {:?}, with the drain {:?}, the attributes {:?}, healthy: {:?}",
+            self.site.name, machine.fate, machine.drain, machine.attributes, machine.is_healthy
+        );
+        for observer in self.living() {
+            self.machines[observer].daemon.wait(&what, |view| machine.is_shown_by(view.members.get(&node)));
+        }
+    }
+
+    pub(super) fn picture(&self) -> Picture {
+        let mut picture = Picture::default();
+        for observer in self.living() {
+            self.add_members(&mut picture, observer);
+
+            self.add_endpoints(&mut picture, observer, "/v1/endpoints/web");
+            for tag in TAGS {
+                self.add_endpoints(&mut picture, observer, &format!("/v1/endpoints/web?tag={tag}"));
+            }
+        }
+        picture
+    }
+
+    fn add_members(&self, picture: &mut Picture, observer: usize) {
+        let list = self.get(observer, "/v1/members");
+        let has_unconfirmed = list["unconfirmed"].as_array().is_some_and(|names| !names.is_empty());
+        if list["complete"] != true || list["isolated"] == true || has_unconfirmed {
+            picture.doubts.push(format!("daemon {observer} of the {} isn't sure: {list}", self.site.name));
+        }
+
+        let destroyed: Vec<String> = (0..MACHINES)
+            .filter(|&machine| self.machines[machine].fate == Fate::Destroyed)
+            .map(|machine| self.site.node(machine))
+            .collect();
+
+        for member in list["members"].as_array().into_iter().flatten() {
+            let name = member["name"].as_str().unwrap();
+            if destroyed.iter().any(|node| node == name) && is_dead(member) {
+                continue;
+            }
+
+            let summary = json!({
+                "state": state(member),
+                "reason_code": member["reason_code"],
+                "addresses": member["addresses"],
+                "attributes": member["attributes"],
+            });
+            let question = format!("daemon {observer}: member {}", self.site.anonymize(name));
+            picture.answers.insert(question, self.site.anonymize(&summary.to_string()));
+        }
+    }
+
+    fn add_endpoints(&self, picture: &mut Picture, observer: usize, path: &str) {
+        let answer = self.get(observer, path);
+        if answer["stale"] != false {
+            picture.doubts.push(format!("daemon {observer} of the {}: {path} is {answer}", self.site.name));
+        }
+
+        let endpoints = self.site.anonymize(&answer["endpoints"].to_string());
+        picture.answers.insert(format!("daemon {observer}: {path}"), endpoints);
+    }
+
+    /// Returns the body of a response, whatever its status. Fails if the daemon has exited.
+    fn get(&self, machine: usize, path: &str) -> Value {
+        let daemon = &self.machines[machine].daemon;
+        let what = format!("daemon {machine} of the {}", self.site.name);
+        let response = daemon.wait_for(&what, || daemon.client().get(path).ok());
+        serde_json::from_str(response.body()).unwrap()
+    }
+}
+
+impl Site<'_> {
+    /// Sets up a machine, and boots it for the first time.
+    fn install(&self, machine: usize) -> Machine {
+        self.lab.filter(self.host(machine), NO_MULTICAST);
+        self.write_boot_id(machine, 0);
+
+        let is_healthy = Arc::new(AtomicBool::new(true));
+        let application = self.serve(machine, &is_healthy);
+
+        let config = if machine == WATCHER { self.watcher_config() } else { self.instance_config("first") };
+        let daemon = Host::start(Launch {
+            config,
+            plugins: self.lab.plugins().to_owned(),
+            starter: self.starter(machine),
+            ..Launch::default()
+        });
+
+        Machine {
+            daemon,
+            application,
+            is_healthy,
+            drain: Drain::None,
+            attributes: BTreeMap::new(),
+            has_vpn: false,
+            fate: Fate::Living,
+            boots: 0,
+        }
+    }
+
+    fn instance_config(&self, zone: &str) -> String {
+        let attributes = format!("[node]\nattributes = {{ zone = {zone:?}, tags = {:?} }}\n", TAGS[0]);
+        self.config_from("../guides/services.md").replace("[node]\n", &attributes)
+    }
+
+    fn watcher_config(&self) -> String {
+        self.config_from("../guides/proxies.md")
+    }
+
+    /// Returns the first config file of a guide, with this cluster's seeds.
+    fn config_from(&self, page: &str) -> String {
+        let seeds = SEEDS.map(|machine| self.address(machine));
+        let config = recipe::blocks(page, "toml").remove(0);
+
+        let line = config.lines().find(|line| line.contains("unicast = ")).expect("the guide lists seeds");
+        config.replace(line, &format!("config = {{ unicast = {seeds:?} }}"))
+    }
+
+    /// Returns the command that runs a program on a machine, where it reads that machine's boot ID.
+    fn starter(&self, machine: usize) -> Vec<String> {
+        let script = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
+
+        let mut command = self.lab.starter(self.host(machine));
+        command.extend(["unshare", "--mount", "sh", "-c", script].map(str::to_owned));
+        command.push(self.boot_id_file(machine));
+        command
+    }
+
+    fn write_boot_id(&self, machine: usize, boots: usize) {
+        let id = format!("{:08x}-0000-4000-8000-{boots:012x}\n", self.host(machine));
+        fs::write(self.boot_id_file(machine), id).unwrap();
+    }
+
+    fn boot_id_file(&self, machine: usize) -> String {
+        format!("/run/boot-id-{}", self.host(machine))
+    }
+
+    /// Starts a machine's application. The watcher has none.
+    fn serve(&self, machine: usize, is_healthy: &Arc<AtomicBool>) -> Option<Server> {
+        if machine == WATCHER {
+            return None;
+        }
+
+        let is_healthy = Arc::clone(is_healthy);
+        let server = self.lab.within(self.host(machine), || {
+            Server::at(SocketAddr::from(([0, 0, 0, 0], 8080)), move |_| {
+                let status = if is_healthy.load(Ordering::Relaxed) { 200 } else { 503 };
+                Reply::new(status, "")
+            })
+        });
+        Some(server)
+    }
+
+    /// Replaces the instances' addresses, which differ between the clusters, with their numbers.
+    fn anonymize(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        for machine in 0..WATCHER {
+            text = text.replace(&self.address(machine), &format!("machine-{machine}"));
+        }
+        text
+    }
+
+    fn node(&self, machine: usize) -> String {
+        format!("web@{}", self.address(machine))
+    }
+
+    fn address(&self, machine: usize) -> String {
+        self.lab.address(self.host(machine)).to_string()
+    }
+
+    fn host(&self, machine: usize) -> usize {
+        self.first_host + machine
+    }
+}
+
+impl Machine {
+    /// Whether a daemon's entry for this machine, or the lack of one, matches what has happened to it.
+    fn is_shown_by(&self, member: Option<&Value>) -> bool {
+        let Some(member) = member else {
+            return self.fate != Fate::Living;
+        };
+
+        match self.fate {
+            Fate::Living => {
+                self.has_state(state(member)) && self.has_hold(member) && self.has_attributes(member)
+            }
+            Fate::Destroyed => is_dead(member),
+            Fate::Forgotten => false,
+        }
+    }
+
+    fn has_state(&self, state: &str) -> bool {
+        let is_draining = self.drain != Drain::None;
+        let is_healthy = self.is_healthy.load(Ordering::Relaxed);
+
+        match state {
+            "up" => is_healthy && !is_draining,
+            "leaving" => is_draining,
+            _ => !is_healthy,
+        }
+    }
+
+    fn has_attributes(&self, member: &Value) -> bool {
+        self.attributes.iter().all(|(key, value)| member["attributes"][key].as_str() == value.as_deref())
+    }
+
+    fn has_hold(&self, member: &Value) -> bool {
+        let shown = member["attributes"]["maintenance"].as_str();
+        match &self.drain {
+            Drain::Held { reason } => shown == Some(reason),
+            Drain::None | Drain::Plain => shown.is_none(),
+        }
+    }
+}
+
+/// Returns a member's state. `discovered` only differs from `down` in the member's past.
+fn state(member: &Value) -> &str {
+    match member["state"].as_str().unwrap() {
+        "discovered" => "down",
+        state => state,
+    }
+}
+
+/// Whether a member is down because its daemon doesn't answer, and not just because it fails its check.
+fn is_dead(member: &Value) -> bool {
+    let reason = member["reason_code"].as_str();
+    state(member) == "down" && matches!(reason, Some("unreachable" | "stopped" | "unanswered" | "silent"))
+}
