@@ -1,7 +1,6 @@
 //! `run`: the daemon in the foreground.
 
 use std::{
-    net::UdpSocket,
     path::{Path, PathBuf},
     pin::pin,
     process::ExitCode,
@@ -35,7 +34,7 @@ use crate::{
         state_home,
     },
     host::{Host, HostBuilder, HostHandle, systemd::SystemdNotifier},
-    net::{ListenAddress, ListenError, Listener},
+    net::{InterfaceAddress, ListenAddress, ListenError, Listener},
     platform,
 };
 
@@ -180,13 +179,21 @@ async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) ->
     let file = file?;
     let DerivedAddress { address, is_fallback, .. } = derived?;
     let old = address.address.addr();
+    // A virtual IP that was there next to the node's own address doesn't succeed it.
+    let mut companions = InterfaceAddress::all();
     loop {
         tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
+        let all = InterfaceAddress::all();
+        if !is_fallback && all.iter().any(|it| it.address.addr() == old) {
+            companions = all;
+            continue;
+        }
+
         // An unplugged cable must not move the node to a VPN, so a fallback doesn't count.
-        if (is_fallback || UdpSocket::bind((old, 0)).is_err())
-            && let Ok(loaded) = Config::load(file, &|name| std::env::var(name).ok())
+        if let Ok(loaded) = Config::load(file, &|name| std::env::var(name).ok())
             && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
             && new.address.addr() != old
+            && (is_fallback || !companions.contains(&new))
         {
             warn!(%old, %new, help = "start the daemon again, as its systemd unit does", "address of the machine changed");
             return Some(());

@@ -105,6 +105,22 @@ fn a_new_interface_changes_neither_a_reload_nor_a_restart() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
+fn a_running_daemon_does_not_move_to_a_virtual_ip() {
+    lab::run(1, |lab| {
+        lab.within(1, || fs::write("/proc/sys/net/ipv4/conf/eth0/promote_secondaries", "1").unwrap());
+        ip(1, "address add 10.77.0.100/16 dev eth0\n");
+        let host = start(lab, 1, "node = { service = 'web', port = 8080 }", "");
+        host.wait_up(&[web(1)]);
+
+        // The daemon looks at its address several times before its next search for restart risks.
+        ip(1, "address del 10.77.0.1/16 dev eth0\n");
+        host.wait_for("the warning", || host.log().contains("would be web@10.77.0.100").then_some(()));
+        assert_eq!(metric(&host, "cluster_restart_at_risk"), 1);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn a_cloned_machine_joins_as_a_new_node() {
     lab::run(2, |lab| {
         let [disk, copy] = [private_directory(), private_directory()];
