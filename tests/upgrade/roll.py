@@ -165,8 +165,9 @@ class FixedList:
                 self.daemons[victim].send_signal(signal.SIGSTOP)
                 wait_until("the reports of a death", lambda: all(name(victim) in self.losses(it, died) for it in survivors))
                 reported = max(self.losses(it, died)[name(victim)] for it in survivors)
+                # The victim must be gone before its network returns, or it would answer and be `up` again.
+                end(self.daemons[victim])
                 self.deaths.append((died, now()))
-            end(self.daemons[victim])
             self.start(victim)
             self.wait_complete()
         return reported - died

@@ -84,6 +84,7 @@ impl AddressHints {
         let kept = all.iter().find(|it| it.matches(selector) && Some(it.address.addr()) == saved_ip);
         let chosen = match (kept, candidates.as_slice()) {
             (Some(kept), _) => Some(kept),
+            // Looking up the seeds would only block while the machine has no network.
             (None, []) => None,
             (None, [only]) => Some(*only),
             (None, _) => self.leading_to_seeds(&candidates).or_else(|| {
@@ -98,11 +99,11 @@ impl AddressHints {
         };
 
         let address = chosen.ok_or(candidates)?.clone();
-        // If the operator selects another interface, the saved address no longer matters.
         let is_single = |it: &InterfaceAddress| it.address.prefix_len() == it.address.max_prefix_len();
         let is_fallback = kept.is_none()
             && saved.is_some_and(|saved| {
                 let is_virtual_ip = is_single(&address) && !is_single(saved);
+                // If the operator selects another interface, the saved address no longer matters.
                 saved.matches(selector) && (saved.interface != address.interface || is_virtual_ip)
             });
         Ok(DerivedAddress { address, is_fallback, file: self.file.clone() })

@@ -97,6 +97,7 @@ impl DocumentReader<'_> {
 }
 
 /// Whether a key is a port. Tables such as `attributes` and `env` have only strings, even under that name.
+/// A key outside any table is a strategy's option on the command line.
 fn is_port(path: &str) -> bool {
     let mut keys = path.rsplit('.');
     keys.next() == Some("port")

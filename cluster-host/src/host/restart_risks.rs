@@ -22,7 +22,7 @@ pub(super) fn of_state(
     directory: Option<&Path>,
     snapshot: &Snapshot,
 ) -> Option<RestartRisk> {
-    // Writing to the open files still succeeds then.
+    // Writes to its open files still succeed, so the health of the state doesn't show this.
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held".to_owned(),
@@ -94,6 +94,7 @@ fn read_files(file: &Path) -> Result<(Config, usize), RestartRisk> {
 
 /// Finds daemons that still talk to this one only because their session is older than its first secret.
 pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<RestartRisk> {
+    // Secret number 1 is the one that this daemon sends with. An empty list means that there was no answer.
     let behind = holders.iter().find(|it| !it.secrets.is_empty() && !it.secrets.contains(&1))?;
     Some(risk(
         format!("{} doesn't accept the secret that this daemon sends with", behind.daemon),
