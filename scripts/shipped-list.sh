@@ -12,6 +12,15 @@ umask 022
 # A plugin that is not named keeps its entry, as after `make install PLUGINS=ec2`.
 lines=$(cat "$list" 2>/dev/null || true)
 for plugin in "$@"; do
+    # A package overwrites files, and a third party's plugin may have any name that `plugins install` derives.
+    case $(basename "${plugin%.*}") in
+    libstrategy_basic | libstrategy_dns | libstrategy_ec2 | libstrategy_epmd | libstrategy_gossip | libstrategy_k8s) ;;
+    libstrategy_postgres | *-*) ;;
+    *)
+        echo "error: $plugin could replace a third party's file; ship it under a name with a dash" >&2
+        exit 1
+        ;;
+    esac
     lines="$(cd "$(dirname "$plugin")" && $hash "$(basename "$plugin")")
 $lines"
 done

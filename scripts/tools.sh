@@ -10,7 +10,7 @@ export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$tools/usr/$librarie
 declare -A packages=(
     [curl]=curl [elixir]=elixir [erlang]='erlang-base erlang-crypto erlang-ssl' [ip]=iproute2 [jq]=jq [knotd]=knot
     [make]=make [minisign]=minisign [nft]=nftables [openssl]=openssl [python3]=python3
-    [faketime]='' [namespaces]='' [net_admin]='' [root]=''
+    [c++]='' [faketime]='' [namespaces]='' [net_admin]='' [root]=''
 )
 
 # NEED: whether this machine has a tool or a permission.
@@ -34,6 +34,7 @@ fix() {
         echo "start the container with --privileged, or allow user namespaces: sysctl kernel.unprivileged_userns_clone=1," \
             "on Ubuntu kernel.apparmor_restrict_unprivileged_userns=0"
         ;;
+    c++) echo "install a C++ compiler (on Debian: apt-get install g++)" ;;
     faketime) echo "install libfaketime (on Debian: apt-get install libfaketime)" ;;
     net_admin) echo "run the tests as root, in a container with --cap-add NET_ADMIN" ;;
     root) echo "run the tests as root" ;;

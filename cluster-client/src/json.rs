@@ -384,10 +384,8 @@ pub struct PluginIdentity {
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[cfg_attr(not(feature = "server"), non_exhaustive)]
 pub struct PluginTrust {
-    /// `unverified`, `shipped`, `pinned`, `locked` or `signed`.
+    /// `unverified`, `shipped` or `pinned`.
     pub trust: String,
-    /// Key that signed the file or the lock file.
-    pub signed_by: Option<String>,
     /// Hash of the file; null if no check needed it.
     pub sha256: Option<String>,
 }

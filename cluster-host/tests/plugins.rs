@@ -18,7 +18,7 @@ use cluster_host::{
     Config, Host, PluginRegistry,
     cli::{plugins::PluginsArgs, strategies::StrategiesArgs},
 };
-use cluster_plugin::{LockFile, inspect_and_hash};
+use cluster_plugin::ContentHash;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -116,29 +116,24 @@ fn a_program_without_any_strategy_suggests_the_bundle() {
 }
 
 #[tokio::test]
-async fn a_host_applies_the_lock_file_of_its_configuration() {
+async fn a_host_applies_the_pins_of_its_configuration() {
     let directory = plugin_directory();
-    let config = |plugins: &str| {
-        let topology = "[topologies.t]\nstrategy = 'fixed'\nconnect = 'none'\nconfig = { nodes = [] }\n";
-        let text = format!("{topology}[plugins]\n{plugins}\n");
+    let config = |pins: &str| {
+        let text = format!(
+            "[topologies.t]\nstrategy = 'fixed'\nconnect = 'none'\nconfig = {{ nodes = [] }}\n{pins}"
+        );
         Config::parse(&directory.path().join("host.toml"), &text, &|_| None).unwrap().config
     };
     let scan = || PluginRegistry::scan(directory.path());
-    write(&directory.path().join("empty.lock"), b"format = 1\n");
-    let lock = LockFile::new(&[inspect_and_hash(&directory.path().join("good.so")).unwrap()]);
-    write(&directory.path().join("plugins.lock"), lock.render().unwrap().as_bytes());
-
-    for (plugins, reason) in
-        [("lock = 'empty.lock'", "not approved yet"), ("lock = 'missing.lock'", "cannot be read")]
-    {
-        let error = Host::builder(config(plugins), scan()).start().unwrap_err().to_string();
-        assert!(error.contains(reason), "{error}");
-    }
+    let hash = ContentHash::of_bytes(&fs::read(directory.path().join("good.so")).unwrap());
     let host = Host::builder(config(""), scan()).start().unwrap();
-    let error =
-        host.handle().apply(config("lock = 'empty.lock'"), &mut scan()).await.unwrap_err().to_string();
-    assert!(error.contains("not approved yet"), "{error}");
-    let applied = host.handle().apply(config("lock = 'plugins.lock'"), &mut scan()).await.unwrap();
-    assert!(!applied.is_empty());
+
+    for (hash, missing) in [(hash, 0), (ContentHash::of_bytes(b"another version"), 1)] {
+        let mut registry = scan();
+        let pinned = config(&format!("[plugins.fixed]\nsha256 = '{hash}'"));
+        let applied = host.handle().apply(pinned, &mut registry).await.unwrap();
+        assert_eq!(applied.restarted.len(), 1);
+        assert_eq!(registry.missing_pins().len(), missing);
+    }
     host.stop().await;
 }

@@ -1,71 +1,45 @@
-//! `[plugins]`: which plugin files may be loaded.
+//! `[plugins.NAME]`: the exact versions of third-party plugins that may be loaded.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
 
+use cluster_sdk::Secret;
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::Deserialize;
 
-use crate::{inspect::ContentHash, signature::TrustedKey};
+use crate::inspect::ContentHash;
 
-/// Limit of `trusted_keys`.
-const TRUSTED_KEYS_MAX: usize = 16;
+/// The pinned plugins, each under the name of its strategy or connector.
+///
+/// If there are none, any file is loaded that only root and the daemon's user can write to. Otherwise, only the pinned
+/// plugins and those that came with the program are loaded.
+pub type PluginsConfig = BTreeMap<String, PluginPin>;
 
-/// `[plugins]`. If it is empty, each file is loaded that only root and the daemon's user can write to.
+/// Pins a third-party plugin to one version. Name the table after the plugin's strategy or connector. Once any plugin is
+/// pinned, the daemon loads only pinned plugins and those that came with it.
 ///
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::PluginsConfig;
+/// use cluster_plugin::PluginPin;
 /// use serde_json::json;
 ///
-/// let config: PluginsConfig = serde_json::from_value(json!({ "lock": "plugins.lock" }))?;
-/// assert!(config.requires_approval());
-/// assert!(!PluginsConfig::default().requires_approval());
+/// let sha256 = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+/// let pin: PluginPin = serde_json::from_value(json!({ "sha256": sha256 }))?;
+/// assert_eq!(pin.source, None);
 /// # Ok::<(), serde_json::Error>(())
 /// ```
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub struct PluginsConfig {
-    /// Lock file, written by `cluster-host plugins lock`. Only the plugin files in it are loaded. With
-    /// `trusted_keys`, signed files of other plugins are loaded too. A relative path starts at the directory
-    /// of the configuration file.
+pub struct PluginPin {
+    /// SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.
+    #[schemars(with = "String")]
+    pub sha256: ContentHash,
+    /// URL or path from which `cluster-host plugins install` fetches the file with that hash. The daemon never downloads
+    /// it. Leave it out if you deploy the plugin file yourself.
     #[serde(default)]
-    pub lock: Option<PathBuf>,
-    /// Public keys of minisign. If there are any, one of them must have signed the lock file, and each plugin
-    /// that the lock file does not list.
-    #[serde(default, deserialize_with = "trusted_keys")]
-    #[schemars(with = "Vec<String>")]
-    pub trusted_keys: Vec<TrustedKey>,
-    /// Hashes of plugin files that may be loaded. As with `lock`, their owner and mode do not matter, and other files
-    /// are refused, except those that were installed with `cluster-host`.
+    pub source: Option<String>,
+    /// Bearer token for a private `source`. Only `cluster-host plugins install` reads it.
     #[serde(default)]
-    #[schemars(with = "Vec<String>")]
-    pub sha256: Vec<ContentHash>,
-}
-
-impl PluginsConfig {
-    /// Whether plugin files need a known hash or a signature.
-    #[must_use]
-    pub fn requires_approval(&self) -> bool {
-        self.lock.is_some() || !self.trusted_keys.is_empty() || !self.sha256.is_empty()
-    }
-
-    /// Resolves relative paths from the directory of the configuration file.
-    pub fn resolve(&mut self, config_file: &Path) {
-        if let (Some(lock), Some(directory)) = (&mut self.lock, config_file.parent()) {
-            *lock = directory.join(&lock);
-        }
-    }
-}
-
-fn trusted_keys<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TrustedKey>, D::Error> {
-    let keys = Vec::deserialize(deserializer)?;
-    if keys.len() > TRUSTED_KEYS_MAX {
-        return Err(D::Error::custom(format_args!(
-            "{} keys: at most {TRUSTED_KEYS_MAX} are possible",
-            keys.len()
-        )));
-    }
-    Ok(keys)
+    pub token: Option<Secret>,
 }

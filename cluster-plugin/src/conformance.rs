@@ -65,6 +65,12 @@ impl Runner<'_> {
         self.check(&name("options"), || options(plugin, start))?;
         let trial = self.check(&name("start"), || Trial::start(plugin, start))?;
         self.check(&name("keep-alives"), || trial.count_keep_alives());
+        if let Some(problem) = trial.lasting_problem() {
+            let text = format!("it never worked, so the test shows little: {problem}");
+            let help =
+                "pass --config with a source that works; a registry must be able to list an empty store";
+            self.0(Progress::Ended(Check::warn(&name("health"), text, help)));
+        }
         self.check(&name("stop"), || trial.stop())?;
         self.check(&name("second start"), || {
             let (trial, text) = Trial::start(plugin, start)?;

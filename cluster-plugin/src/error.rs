@@ -43,7 +43,7 @@ pub enum LoadError {
         message: String,
     },
     /// The dynamic loader returned an error, for example because a library is missing.
-    #[error("{}: cannot be loaded: {message}; install the libraries that 'cluster-host plugins inspect' lists in a system directory", path.display())]
+    #[error("{}: cannot be loaded: {message}; {}", path.display(), loader_help(message))]
     DynamicLoader {
         /// The file.
         path: PathBuf,
@@ -61,4 +61,14 @@ pub enum LoadError {
         /// First difference.
         message: String,
     },
+}
+
+/// Returns the fix for an error of the dynamic loader, which reports its cause only as text.
+fn loader_help(message: &str) -> &'static str {
+    if message.contains("static TLS") {
+        "its thread-local storage is too large for a plugin, which usually comes from jemalloc or another allocator; \
+         build it with the system allocator, or with the feature `disable_initial_exec_tls` of tikv-jemallocator"
+    } else {
+        "install the libraries that 'cluster-host plugins inspect' lists in a system directory"
+    }
 }

@@ -37,8 +37,8 @@ mod open;
 mod platform;
 mod private_copy;
 mod registry;
+mod release;
 mod scan;
-mod signature;
 mod source;
 #[cfg(feature = "loader")]
 mod subprocess;
@@ -46,21 +46,20 @@ mod subprocess;
 mod test_plugin;
 mod trust;
 
-pub use config::PluginsConfig;
+pub use config::{PluginPin, PluginsConfig};
 pub use dry_run::{Discovered, DryRun, DryRunResult};
 pub use error::LoadError;
 pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
     CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
-    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, inspect, inspect_and_hash, inspect_content,
+    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, inspect, inspect_content,
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
-pub use open::open_plugin;
+pub use open::{MissingPlugin, open_plugin};
 pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
-pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
-pub use signature::{NotAKey, SIGNATURE_BYTES_MAX, SignatureError, TrustedKey, sign_command, signature_path};
+pub use release::{ReleaseError, ReleaseFile};
+pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile, is_plugin_file, version_hash};
 pub use source::{BuiltinPlugin, Source};
-pub use trust::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin, TrustError, pending_path};
 #[cfg(feature = "loader")]
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},

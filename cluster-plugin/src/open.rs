@@ -2,12 +2,44 @@
 
 use std::sync::Arc;
 
+use cluster_sdk::{
+    ConfigError, ExportKind, LocalNode,
+    host::{Export, HostCallbacks, InstanceArgs, PluginError},
+};
 use serde_json::Value;
 
 use crate::{
-    error::LoadError, handle::PluginHandle, isolation::IsolationConfig, registry::PluginRegistry,
+    error::LoadError,
+    handle::{InstanceHandle, Plugin, PluginHandle},
+    isolation::IsolationConfig,
+    registry::{LookupError, PluginRegistry},
     source::Source,
 };
+
+/// Stands in for a pinned plugin that is not installed. Each start fails with the reason, so only the topologies that
+/// use it are degraded, and they keep their members.
+#[derive(Debug)]
+pub struct MissingPlugin(pub LookupError);
+
+impl Plugin for MissingPlugin {
+    fn describe(&self) -> Result<Vec<Export>, PluginError> {
+        Ok(Vec::new())
+    }
+
+    fn validate(
+        &self,
+        _: ExportKind,
+        _: &str,
+        _: &Value,
+        _: &LocalNode,
+    ) -> Result<Vec<ConfigError>, PluginError> {
+        Ok(Vec::new())
+    }
+
+    fn start(&self, _: &InstanceArgs, _: Arc<dyn HostCallbacks>) -> Result<InstanceHandle, PluginError> {
+        Err(PluginError::Unknown(self.0.to_string()))
+    }
+}
 
 /// Loads a plugin into this process, or prepares processes for it.
 ///
@@ -24,13 +56,15 @@ pub fn open_plugin(
 ) -> Result<PluginHandle, LoadError> {
     // With a secret or with `[plugins]`, a claim is not enough, and only the verified content is loaded.
     let (verified, is_foreign) = match source {
-        Source::File(plugin) if registry.secret_paths.is_some() || plugin.content.is_some() => {
+        Source::File(plugin) if registry.has_secret || plugin.content.is_some() => {
             registry.shipped.verify(plugin).map_or((None, true), |it| (Some(it), false))
         }
         _ => (None, false),
     };
     let source = verified.as_ref().map_or(source, Source::File);
     let is_isolated = match isolation {
+        // A plugin that aborts on a panic is left to the loader, which refuses it in-process before it runs.
+        _ if registry.isolates_all && source.path().is_some() && source.manifest().unwinds => true,
         IsolationConfig::InProcess => false,
         IsolationConfig::Process(_) => true,
         IsolationConfig::ByPlugin => {
@@ -44,7 +78,7 @@ pub fn open_plugin(
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
-            let hidden = registry.secret_paths.clone().unwrap_or_default();
+            let hidden = registry.hidden.clone();
             let launcher =
                 crate::subprocess::Launcher::new(program, source, isolation.process(), config, hidden)?;
             Ok(Arc::new(launcher))

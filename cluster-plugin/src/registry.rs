@@ -10,10 +10,13 @@ use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 
 use crate::{
     config::PluginsConfig,
-    inspect::{ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP},
-    scan::{DirectoryError, PluginFile, Scan, scan},
+    inspect::{
+        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP,
+        TrustLevel, inspect,
+    },
+    scan::{self, DirectoryError, PluginFile, is_plugin_file},
     source::{BuiltinPlugin, Source},
-    trust::{ShippedList, TrustError, TrustPolicy},
+    trust::{self, ShippedList},
 };
 
 /// The connector of topologies without `connect`.
@@ -29,8 +32,8 @@ const EC2_RECIPE: &str =
 /// The available plugins: those linked into this program, and the files of a plugin directory. None of their
 /// code has run.
 ///
-/// If a file and a built-in plugin have a strategy or connector of the same name, the one in the file is
-/// used.
+/// If several plugins have a strategy or connector of the same name, a third party's file wins over one of ours, and
+/// any file wins over a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
 ///
 /// # Examples
 ///
@@ -46,17 +49,26 @@ const EC2_RECIPE: &str =
 /// assert_eq!(error.help, "did you mean `tcp`? possible: `exec`, `stdio`, `tcp`");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PluginRegistry {
     directories: Vec<PathBuf>,
-    scan: Scan,
+    /// Files that are treated as if they didn't exist.
+    ignored: Vec<PathBuf>,
+    files: Vec<PluginFile>,
+    directory_error: Option<DirectoryError>,
     builtins: Vec<BuiltinPlugin>,
-    policy: TrustPolicy,
+    pins: PluginsConfig,
+    /// Names of the pins whose version is not installed.
+    missing_pins: Vec<String>,
     pub(crate) shipped: ShippedList,
-    /// Paths with the secret of the cluster. `None` without such a secret.
-    pub(crate) secret_paths: Option<Vec<PathBuf>>,
+    /// Whether the cluster has a secret, which only shipped plugins may receive.
+    pub(crate) has_secret: bool,
+    /// Paths that plugin processes can't read.
+    pub(crate) hidden: Vec<PathBuf>,
     /// Program of plugin processes.
     program: Option<PathBuf>,
+    /// Whether every plugin file runs in a process of its own, whatever its configuration says.
+    pub(crate) isolates_all: bool,
     /// Whether this program is linked statically. Then it has no dynamic loader.
     is_static: bool,
 }
@@ -84,13 +96,15 @@ pub enum LookupErrorCause {
     },
     /// Several plugins have the name.
     Ambiguous,
+    /// The name belongs to a pinned plugin whose version is not installed. The daemon runs without it.
+    NotInstalled,
 }
 
 impl PluginRegistry {
     /// Creates an empty registry. Add plugins with [`PluginRegistry::with_builtin`].
     #[must_use]
     pub fn new() -> Self {
-        Self::default()
+        Self::scan_all(&[])
     }
 
     /// Checks all files `*.so` and `*.dylib` in a directory. [`PluginRegistry::directory_error`] returns the
@@ -103,7 +117,13 @@ impl PluginRegistry {
     /// Checks the files of several directories, as if they were in one.
     #[must_use]
     pub fn scan_all(directories: &[PathBuf]) -> Self {
-        let (mut registry, mut seen) = (Self::default(), BTreeSet::new());
+        #[cfg(feature = "loader")]
+        let is_static = crate::loader::is_static_program();
+        #[cfg(not(feature = "loader"))]
+        let is_static = cfg!(target_feature = "crt-static");
+
+        let mut registry = Self { is_static, ..Self::default() };
+        let mut seen = BTreeSet::new();
         for directory in directories {
             if seen.insert(directory.canonicalize().unwrap_or_else(|_| directory.clone())) {
                 registry.directories.push(directory.clone());
@@ -113,13 +133,25 @@ impl PluginRegistry {
         registry
     }
 
-    /// Checks the same directory again. The new registry has the same built-in plugins, and an empty
-    /// `[plugins]`.
+    /// Checks the same directory again. The new registry has the same built-in plugins, and no pins.
     #[must_use]
     pub fn rescan(&self) -> Self {
-        let scanned = Self::scan_all(&self.directories);
-        let shipped = ShippedList::new(self.shipped.path());
-        Self { shipped, builtins: self.builtins.clone(), program: self.program.clone(), ..scanned }
+        Self {
+            shipped: ShippedList::new(self.shipped.path()),
+            builtins: self.builtins.clone(),
+            program: self.program.clone(),
+            ..Self::scan_all(&self.directories)
+        }
+    }
+
+    /// Prepares the registry for trying out a change before it is made. The `ignored` files count as removed, and every
+    /// plugin file runs in a process of its own, because it hasn't proved itself yet.
+    #[must_use]
+    pub fn for_trial(mut self, ignored: &[PathBuf]) -> Self {
+        self.ignored = ignored.to_vec();
+        self.isolates_all = true;
+        self.check_files();
+        self
     }
 
     /// Adds a plugin that is linked into this program.
@@ -151,9 +183,14 @@ impl PluginRegistry {
     /// Keeps the secret of the cluster from other plugins: they run in processes of their own by default, which cannot
     /// read these paths.
     pub fn protect_secret(&mut self, paths: Vec<PathBuf>) {
-        let known = self.secret_paths.get_or_insert_default();
-        known.retain(|path| !paths.contains(path));
-        known.extend(paths);
+        self.has_secret = true;
+        self.hide(paths);
+    }
+
+    /// Keeps plugin processes from reading these paths, unless their own configuration names them.
+    pub fn hide(&mut self, paths: Vec<PathBuf>) {
+        self.hidden.retain(|path| !paths.contains(path));
+        self.hidden.extend(paths);
     }
 
     /// Checks that a plugin may receive the secret of the cluster. Call [`PluginRegistry::protect_secret`] first.
@@ -173,18 +210,12 @@ impl PluginRegistry {
             .with_help("install cluster-host again; if you trust the plugin, set `secret` in `config`"))
     }
 
-    /// Applies `[plugins]`: checks the directory again, and rejects the files that are not allowed.
-    ///
-    /// # Errors
-    /// [`TrustError`] if the lock file cannot be used. The registry has no files then.
-    pub fn apply_config(&mut self, config: &PluginsConfig) -> Result<(), TrustError> {
-        if self.config() == config && config == &PluginsConfig::default() {
-            return Ok(());
+    /// Applies `[plugins]`: selects the pinned versions, and rejects the files that are not allowed.
+    pub fn apply_config(&mut self, pins: &PluginsConfig) {
+        if self.pins != *pins {
+            self.pins.clone_from(pins);
+            self.check_files();
         }
-        self.scan.files.clear();
-        self.policy = TrustPolicy::load(config)?;
-        self.check_files();
-        Ok(())
     }
 
     /// Returns an error if this program is linked statically, and has plugin files or `[plugins]`.
@@ -193,9 +224,7 @@ impl PluginRegistry {
         let (cause, fix) = match self.files().first() {
             _ if !self.is_static => return None,
             Some(file) => (format!("{} cannot be used", file.path.display()), "remove the plugin files"),
-            None if config.requires_approval() => {
-                ("the section has no effect".to_owned(), "remove [plugins]")
-            }
+            None if !config.is_empty() => ("the section has no effect".to_owned(), "remove [plugins]"),
             None => return None,
         };
         let message = format!("{cause}: {}", RejectReason::StaticProgram);
@@ -205,7 +234,13 @@ impl PluginRegistry {
     /// Returns the `[plugins]` in effect.
     #[must_use]
     pub fn config(&self) -> &PluginsConfig {
-        self.policy.config()
+        &self.pins
+    }
+
+    /// Returns the names of the pins whose version is not installed.
+    #[must_use]
+    pub fn missing_pins(&self) -> &[String] {
+        &self.missing_pins
     }
 
     /// Returns the plugin directories.
@@ -214,7 +249,7 @@ impl PluginRegistry {
         &self.directories
     }
 
-    /// Checks a file as if it were in a plugin directory.
+    /// Checks a file as if it were in a plugin directory, and nothing were pinned.
     ///
     /// # Errors
     /// [`RejectedPlugin`] if it would not be loaded.
@@ -222,19 +257,19 @@ impl PluginRegistry {
         if self.is_static {
             return Err(RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram });
         }
-        self.policy.verify(path, &self.shipped)
+        inspect(path)
     }
 
     /// Returns why some or all files of the plugin directory were not checked.
     #[must_use]
     pub fn directory_error(&self) -> Option<&DirectoryError> {
-        self.scan.error.as_ref()
+        self.directory_error.as_ref()
     }
 
     /// Returns the files of the plugin directory, sorted by name.
     #[must_use]
     pub fn files(&self) -> &[PluginFile] {
-        &self.scan.files
+        &self.files
     }
 
     /// Returns the plugins that are linked into this program.
@@ -250,7 +285,7 @@ impl PluginRegistry {
     }
 
     /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several files can
-    /// have the same name. Built-in ones that a file replaces are left out.
+    /// have the same name. Those that another plugin replaces are left out.
     #[must_use]
     pub fn exports(&self) -> Vec<(&ExportId, Source<'_>)> {
         let mut exports: Vec<_> = self
@@ -262,24 +297,17 @@ impl PluginRegistry {
         exports
     }
 
-    /// Whether a plugin has a strategy or connector, and no file replaces it.
+    /// Whether a plugin has a strategy or connector, and no other plugin replaces it.
     #[must_use]
     pub fn provides(&self, source: Source<'_>, kind: ExportKind, name: &str) -> bool {
-        let has_name = |source: Source<'_>| source.manifest().exports(kind, name);
-        let is_file = |source: &Source<'_>| source.path().is_some();
-        has_name(source) && (is_file(&source) || !self.sources().filter(is_file).any(has_name))
+        source.manifest().exports(kind, name)
+            && self.exporters(kind, name).into_iter().all(|other| precedence(other) <= precedence(source))
     }
 
-    /// Returns the built-in strategies and connectors that a file replaces, such as
-    /// `strategy dns, connector tcp`.
+    /// Returns the plugin whose strategy or connector of this name another plugin replaces.
     #[must_use]
-    pub fn replaced_by(&self, file: &PluginFile) -> Option<String> {
-        let is_builtin = |export: &&ExportId| {
-            self.builtins.iter().any(|builtin| builtin.manifest.exports.contains(export))
-        };
-        let exports = &file.result.as_ref().ok()?.manifest.exports;
-        let replaced: Vec<_> = exports.iter().filter(is_builtin).map(ToString::to_string).collect();
-        (!replaced.is_empty()).then(|| replaced.join(", "))
+    pub fn replaced(&self, kind: ExportKind, name: &str) -> Option<Source<'_>> {
+        self.exporters(kind, name).into_iter().find(|source| !self.provides(*source, kind, name))
     }
 
     /// Returns how to get a plugin, for a program that has no strategy.
@@ -304,6 +332,17 @@ impl PluginRegistry {
     /// [`LookupError`] if no plugin has it, or several have it.
     pub fn find(&self, kind: ExportKind, name: &str) -> Result<Source<'_>, LookupError> {
         let found: Vec<_> = self.sources().filter(|source| self.provides(*source, kind, name)).collect();
+
+        // A plugin that isn't here can't tell which names it has. It surely has the name of its table, so ours must not
+        // stand in for that, and it may have any name that no other plugin has.
+        let is_unclaimed = found.is_empty() && !self.files.iter().any(|file| is_unpinned_with(file, name));
+        if self.missing_pins.iter().any(|pin| pin == name || is_unclaimed) {
+            return Err(LookupError {
+                message: format!("the pinned plugin with the {kind} {name:?} is not installed"),
+                help: "run 'cluster-host plugins install', or restore the previous pin".to_owned(),
+                cause: LookupErrorCause::NotInstalled,
+            });
+        }
         match found.as_slice() {
             [] => Err(self.unknown(kind, name)),
             [source] => Ok(*source),
@@ -320,15 +359,29 @@ impl PluginRegistry {
         self.program.as_deref()
     }
 
+    fn exporters(&self, kind: ExportKind, name: &str) -> Vec<Source<'_>> {
+        self.sources().filter(|source| source.manifest().exports(kind, name)).collect()
+    }
+
     fn check_files(&mut self) {
         self.shipped = ShippedList::new(self.shipped.path());
-        let mut all = Scan::default();
+        self.directory_error = None;
+        let mut paths = Vec::new();
         for directory in &self.directories {
-            let Scan { files, error } = scan(directory, |path| self.verify(path));
-            all.files.extend(files);
-            all.error = all.error.or(error);
+            if let Err(error) = scan::list(directory, &mut paths) {
+                self.directory_error.get_or_insert(error);
+            }
         }
-        self.scan = all;
+        paths.retain(|path| !self.ignored.contains(path));
+
+        if self.pins.is_empty() || self.is_static {
+            paths.retain(|path| is_plugin_file(path));
+            self.files =
+                paths.into_iter().map(|path| PluginFile { result: self.verify(&path), path }).collect();
+            self.missing_pins.clear();
+        } else {
+            (self.files, self.missing_pins) = trust::select(&self.pins, &paths, &self.shipped);
+        }
     }
 
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
@@ -382,6 +435,27 @@ impl PluginRegistry {
     }
 }
 
+/// Whether a file has a strategy or connector of this name, and is rejected only because it has no pin.
+fn is_unpinned_with(file: &PluginFile, name: &str) -> bool {
+    let Err(RejectedPlugin { reason: RejectReason::NotPinned(exports), .. }) = &file.result else {
+        return false;
+    };
+    exports.iter().any(|export| export.name == name)
+}
+
+/// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that claim
+/// only lowers its rank.
+fn precedence(source: Source<'_>) -> u8 {
+    match source {
+        Source::Builtin(_) => 0,
+        Source::File(plugin) => match plugin.trust {
+            TrustLevel::Unverified if !plugin.manifest.is_shipped => 2,
+            TrustLevel::Unverified | TrustLevel::Shipped => 1,
+            TrustLevel::Pinned => 2,
+        },
+    }
+}
+
 /// Returns how to use a source that other tools have under this name.
 fn recipe(strategy: &str) -> Option<&'static str> {
     Some(match strategy.to_ascii_lowercase().as_str() {
@@ -395,25 +469,6 @@ fn recipe(strategy: &str) -> Option<&'static str> {
         "k8s" => "use the strategy `kubernetes`",
         _ => return None,
     })
-}
-
-#[allow(clippy::derivable_impls, reason = "`is_static` is true in a static build")]
-impl Default for PluginRegistry {
-    fn default() -> Self {
-        Self {
-            directories: Vec::new(),
-            scan: Scan::default(),
-            builtins: Vec::new(),
-            policy: TrustPolicy::default(),
-            shipped: ShippedList::default(),
-            secret_paths: None,
-            program: None,
-            #[cfg(feature = "loader")]
-            is_static: crate::loader::is_static_program(),
-            #[cfg(not(feature = "loader"))]
-            is_static: cfg!(target_feature = "crt-static"),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,22 @@
-//! Lists the plugin files of a directory, and checks each of them.
+//! Lists the files of a plugin directory.
+//!
+//! | name | content |
+//! |---|---|
+//! | `libdesks.so` | a plugin file. If nothing is pinned, these are the only files that count. |
+//! | `libdesks.so.HASH` | a version of that plugin, or the manifest of a release, which a pin can select |
+//! | `libdesks.so.previous` | the file to which `cluster-host plugins rollback` returns |
 
 use std::{
-    ffi::{OsStr, OsString},
     fs, io,
     path::{Path, PathBuf},
 };
 
-use crate::inspect::{InspectedPlugin, RejectedPlugin};
+use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin};
 
 /// Limit of the number of plugin files in a directory. Other files are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
 
-/// A file `*.so` or `*.dylib` in the plugin directory.
+/// A `*.so` or `*.dylib` file in the plugin directory, or a pinned version of one.
 #[derive(Debug)]
 pub struct PluginFile {
     /// Path of the file.
@@ -46,47 +51,35 @@ pub enum DirectoryError {
     },
 }
 
-/// Result of a scan.
-#[derive(Debug, Default)]
-pub(crate) struct Scan {
-    /// Checked files, sorted by name.
-    pub(crate) files: Vec<PluginFile>,
-    pub(crate) error: Option<DirectoryError>,
+/// Whether a path has the extension of a plugin file. That of another system counts too, so that its error is shown.
+#[must_use]
+pub fn is_plugin_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "so" || extension == "dylib")
 }
 
-/// Checks all plugin files of a directory without running any of their code.
-pub(crate) fn scan(
-    directory: &Path,
-    verify: impl Fn(&Path) -> Result<InspectedPlugin, RejectedPlugin>,
-) -> Scan {
-    let mut names = match plugin_names(directory) {
-        Ok(names) => names,
-        Err(error) => {
-            let error = DirectoryError::Unreadable { directory: directory.to_owned(), error };
-            return Scan { files: Vec::new(), error: Some(error) };
-        }
-    };
-    let files = names.len();
-    names.truncate(PLUGIN_FILES_MAX);
-    let error = (files > PLUGIN_FILES_MAX)
-        .then(|| DirectoryError::TooMany { directory: directory.to_owned(), files });
-    let check = |name: OsString| {
-        let path = directory.join(name);
-        PluginFile { result: verify(&path), path }
-    };
-    Scan { files: names.into_iter().map(check).collect(), error }
+/// Returns the hash in the name of an installed version or manifest. The name proves nothing about the content.
+#[must_use]
+pub fn version_hash(path: &Path) -> Option<ContentHash> {
+    path.extension()?.to_str()?.parse().ok()
 }
 
-/// Returns the names of all plugin files in a directory, sorted. Files of another system are included, so
-/// that their error is shown.
-fn plugin_names(directory: &Path) -> io::Result<Vec<OsString>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let name = entry?.file_name();
-        if matches!(Path::new(&name).extension().and_then(OsStr::to_str), Some("so" | "dylib")) {
-            names.push(name);
+/// Adds the plugin files and the installed versions of a directory to `paths`, sorted by name.
+pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), DirectoryError> {
+    let entries = fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
+    let mut entries: Vec<PathBuf> =
+        entries.map_err(|error| DirectoryError::Unreadable { directory: directory.to_owned(), error })?;
+    entries.sort();
+
+    let mut files = 0;
+    for path in entries {
+        let is_plugin = is_plugin_file(&path);
+        files += usize::from(is_plugin);
+        if (is_plugin && files <= PLUGIN_FILES_MAX) || version_hash(&path).is_some() {
+            paths.push(path);
         }
     }
-    names.sort();
-    Ok(names)
+    if files > PLUGIN_FILES_MAX {
+        return Err(DirectoryError::TooMany { directory: directory.to_owned(), files });
+    }
+    Ok(())
 }

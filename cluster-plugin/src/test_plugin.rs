@@ -3,8 +3,8 @@
 
 use std::{
     env::consts::DLL_SUFFIX,
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt as _,
+    fs::{self, File, Permissions},
+    os::unix::fs::{FileExt as _, PermissionsExt as _},
     path::Path,
     sync::OnceLock,
 };
@@ -41,6 +41,13 @@ pub(crate) fn protected_directory() -> TempDir {
 pub(crate) fn write(path: &Path, bytes: &[u8]) {
     fs::write(path, bytes).unwrap();
     fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
+}
+
+/// Returns all of an open file, whatever its position is.
+pub(crate) fn content(file: &File) -> Vec<u8> {
+    let mut content = vec![0; file.metadata().unwrap().len().try_into().unwrap()];
+    file.read_exact_at(&mut content, 0).unwrap();
+    content
 }
 
 /// Returns the plugin with other bytes at a position.

@@ -1,5 +1,7 @@
 /* libcluster_plugin.h: plugins for cluster-host in C, or in any language that can export C symbols.
  *
+ * It also compiles as C++20. No exception may leave a function of the plugin.
+ *
  * This is the same ABI, version 2.0, as in the Rust crate cluster-sdk. A test compares both. Only 64-bit little-endian
  * targets are supported.
  *
@@ -135,14 +137,28 @@ typedef struct {
     const void *host_ctx;
 } libcluster_start;
 
+static inline void libcluster_no_update(const void *instance, libcluster_bytes local) { (void)instance, (void)local; }
+static inline uint32_t libcluster_no_submit(const void *instance, uint64_t op, uint32_t kind, libcluster_bytes record,
+                                            uint64_t deadline_ms) {
+    (void)instance, (void)op, (void)kind, (void)record, (void)deadline_ms;
+    return LIBCLUSTER_UNKNOWN;
+}
+static inline void libcluster_no_cancel(const void *instance, uint64_t op) { (void)instance, (void)op; }
+
+#ifdef __cplusplus
+#define LIBCLUSTER_OR_(value) = value
+#else
+#define LIBCLUSTER_OR_(value)
+#endif
+
 /* Functions of a plugin. None may be NULL. LIBCLUSTER_DEFAULTS sets the functions that strategies do not need:
  *
  *     static const libcluster_table table = {
  *         LIBCLUSTER_DEFAULTS, .describe = describe, .validate = validate, .start = start, .stop = stop, .destroy = destroy };
  */
-typedef struct {
+typedef struct libcluster_table {
     uint64_t functions; /* LIBCLUSTER_FUNCTIONS */
-    const void *reserved;
+    const void *reserved LIBCLUSTER_OR_(nullptr);
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
      * the booleans connections_persist, uses_addresses and tracks_local_node. Strategies may have announces_local_node.
      *
@@ -158,27 +174,26 @@ typedef struct {
     /* Starts an instance on its own thread. For INVALID, writes the same list as validate. */
     uint32_t (*start)(const libcluster_start *args, const void **instance, libcluster_sink sink);
     /* Reports a change of the local node, as JSON. */
-    void (*update)(const void *instance, libcluster_bytes local);
+    void (*update)(const void *instance, libcluster_bytes local) LIBCLUSTER_OR_(libcluster_no_update);
     /* Requests the end of the instance. `exited` must follow within the deadline. */
     void (*stop)(const void *instance, uint32_t reason, uint64_t deadline_ms);
     /* Starts an operation of a connector. `completed` must follow. Strategies return UNKNOWN. */
-    uint32_t (*submit)(const void *instance, uint64_t op, uint32_t kind, libcluster_bytes record, uint64_t deadline_ms);
-    void (*cancel)(const void *instance, uint64_t op);
+    uint32_t (*submit)(const void *instance, uint64_t op, uint32_t kind, libcluster_bytes record, uint64_t deadline_ms)
+        LIBCLUSTER_OR_(libcluster_no_submit);
+    void (*cancel)(const void *instance, uint64_t op) LIBCLUSTER_OR_(libcluster_no_cancel);
     /* Frees the instance, or returns BUSY if its thread still runs. */
     uint32_t (*destroy)(const void *instance);
 } libcluster_table;
 #define LIBCLUSTER_FUNCTIONS 0xff
 
-static inline void libcluster_no_update(const void *instance, libcluster_bytes local) { (void)instance, (void)local; }
-static inline uint32_t libcluster_no_submit(const void *instance, uint64_t op, uint32_t kind, libcluster_bytes record,
-                                            uint64_t deadline_ms) {
-    (void)instance, (void)op, (void)kind, (void)record, (void)deadline_ms;
-    return LIBCLUSTER_UNKNOWN;
-}
-static inline void libcluster_no_cancel(const void *instance, uint64_t op) { (void)instance, (void)op; }
+#ifdef __cplusplus
+/* C++ requires designated initializers in the order of the members, so there the defaults belong to the members. */
+#define LIBCLUSTER_DEFAULTS .functions = LIBCLUSTER_FUNCTIONS
+#else
 #define LIBCLUSTER_DEFAULTS                                                                                                \
     .functions = LIBCLUSTER_FUNCTIONS, .update = libcluster_no_update,                                                     \
     .submit = libcluster_no_submit, .cancel = libcluster_no_cancel
+#endif
 
 /* Description of the plugin. The exports are "s:NAME" for a strategy and "c:NAME" for a connector, separated by spaces. */
 typedef struct {
@@ -213,7 +228,12 @@ typedef struct {
             LIBCLUSTER_ABI_MAJOR, LIBCLUSTER_ABI_MINOR, LIBCLUSTER_INTERFACE_C, LIBCLUSTER_FLAG_PANIC_UNWIND, 0, 0, "c",   \
             "cc", LIBCLUSTER_TARGET, NAME, VERSION, EXPORTS                                                                 \
     }
+#ifdef __cplusplus
+/* In C++, a constant is private to its file unless it's declared extern. */
+#define LIBCLUSTER_EXPORT extern "C" __attribute__((visibility("default"), used))
+#else
 #define LIBCLUSTER_EXPORT __attribute__((visibility("default"), used))
+#endif
 
 static inline libcluster_bytes libcluster_text(const char *text) {
     libcluster_bytes bytes = {(const uint8_t *)text, strlen(text)};

@@ -19,6 +19,8 @@
 #[cfg(feature = "host")]
 mod c_table;
 mod entry;
+#[cfg(test)]
+mod frozen_tests;
 pub(crate) mod guard;
 pub mod handshake;
 pub(crate) mod host_client;

@@ -17,6 +17,8 @@ use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 ///
 /// The value of the type is a connection to the store. The SDK decides when to use it:
 ///
+/// - After each [`connect`](Registry::connect), it calls [`list`](Registry::list) **before**
+///   [`announce`](Registry::announce). The first node of a cluster therefore lists a store that no node has written to.
 /// - It announces the local node at an [interval](Registry::interval) that varies, and when the node changes.
 ///   This is the *renewal* of its entry. The counter `heartbeats` shows the number of attempts.
 /// - If an operation fails, or takes longer than 5 s, it drops the connection. It connects again with growing
@@ -29,6 +31,8 @@ use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 /// - If two processes use one name, the later one is the member. The topology of the other shows the
 ///   conflict.
 /// - `cluster-host discover` and `doctor` only read.
+///
+/// Test your registry against its real store with `cluster_sdk::testing::check_registry`.
 ///
 /// ```
 /// use std::{collections::BTreeMap, sync::Mutex, time::{Duration, Instant}};
@@ -124,6 +128,9 @@ pub trait Registry: Sized + 'static {
     /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list,
     /// and names its key.
     ///
+    /// This runs before the first [`announce`](Registry::announce). If your table, bucket or directory doesn't exist
+    /// yet, return an empty list: after an error, no node would ever get to create it.
+    ///
     /// # Errors
     /// Any error that prevents it. Do not return an empty list instead. Also return an error if no living
     /// node has an entry and the store refuses writes: a daemon without a node has no other way to notice
@@ -133,6 +140,9 @@ pub trait Registry: Sized + 'static {
     /// Waits until an entry may have changed, if the store can notify. The list is then read immediately.
     /// Otherwise, a change is found after one interval. The future is often dropped and created again, and
     /// must lose no notification then.
+    ///
+    /// Ignore renewals, which write an entry again without changing it. Otherwise, each renewal makes every node read
+    /// the list, and the load on the store grows with the square of the number of nodes.
     ///
     /// # Errors
     /// The connection is lost.

@@ -53,7 +53,7 @@ pub enum SecretError {
     #[error("secret file {0:?} is not a regular file")]
     NotAFile(PathBuf),
     /// The environment variable is not set.
-    #[error("environment variable {0:?} of a secret is not set; a plugin process also needs it in pass_env")]
+    #[error("environment variable {0:?} of a secret is not set")]
     Unset(String),
     /// The value has more than [`SECRET_BYTES_MAX`] bytes.
     #[error("secret in {0} has more than {SECRET_BYTES_MAX} bytes")]
@@ -308,7 +308,7 @@ mod tests {
         let secret = parse(r#"{ "env": "CARGO_MANIFEST_DIR" }"#).unwrap();
         assert_eq!(secret.reveal().unwrap(), std::env::var("CARGO_MANIFEST_DIR").unwrap());
         let unset = parse(r#"{ "env": "NO_SUCH_VARIABLE" }"#).unwrap();
-        let reason = r#"environment variable "NO_SUCH_VARIABLE" of a secret is not set; a plugin process also needs it in pass_env"#;
+        let reason = r#"environment variable "NO_SUCH_VARIABLE" of a secret is not set"#;
         assert_eq!(unset.reveal().unwrap_err().to_string(), reason);
     }
 

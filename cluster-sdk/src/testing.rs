@@ -52,9 +52,12 @@
 //!
 //! With `TestOptions::with_fake_clock`, tests of intervals, delays and deadlines take
 //! no time.
+//!
+//! For a [`Registry`], [`check_registry`] is a ready-made test of everything that its store must do.
 
 mod options;
 mod recorder;
+mod registry;
 
 use std::{sync::Arc, time::Duration};
 
@@ -65,6 +68,7 @@ use self::recorder::{Events, Recorder};
 pub use self::{
     options::TestOptions,
     recorder::{LogLine, WaitError},
+    registry::check_registry,
 };
 use crate::clock::{AdvanceResult, ClockControl};
 use crate::{

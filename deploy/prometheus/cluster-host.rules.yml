@@ -148,8 +148,8 @@ groups:
         annotations:
           summary: "{{ $value }} plugin files at {{ $labels.instance }} are rejected ({{ $labels.reason }})"
           description: >-
-            cluster-host plugins prints the reason and the command that fixes it. If the reason is not_approved or
-            unsigned, first find out where the file comes from.
+            cluster-host plugins prints the reason and the command that fixes it. If the reason is not_pinned,
+            first find out where the file comes from.
 
       - alert: ClusterReloadRejected
         expr: cluster_reload_rejected{job="cluster-host"} == 1

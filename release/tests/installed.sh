@@ -81,12 +81,12 @@ wait_until "the second service drains" has_service 'api  *down'
 if application cat /etc/cluster-host/secret &>/dev/null; then fail "an application can read the secret"; fi
 cp /tmp/empty.toml "$config"
 
-step "locked plugins run in the daemon and in their own processes"
+step "with a pin, shipped plugins run in the daemon and in their own processes"
 cat >>"$config" <<'EOF'
 [node]
 name = "a@127.0.0.1"
-[plugins]
-lock = "plugins.lock"
+[plugins.desks]
+sha256 = "0000000000000000000000000000000000000000000000000000000000000000"
 [topologies.inside]
 strategy = "gossip"
 config = { multicast_if = "127.0.0.1", port = 45901 }
@@ -97,7 +97,6 @@ config = { multicast_if = "127.0.0.1", port = 45902 }
 connect = "none"
 opts = { isolation = "process" }
 EOF
-cluster-host plugins lock --config "$config" --plugins "$plugins"
 systemctl restart cluster-host
 running() { [[ $(cluster-host topologies | grep --count --word-regexp running) == 2 ]]; }
 wait_until "both topologies run" running
@@ -118,7 +117,6 @@ config = { command = ["sh", "-c", "if cat /var/lib/cluster-host/test-file; then 
 connect = "none"
 opts = { isolation = "process" } # exec
 EOF
-cluster-host plugins lock --config "$config" --plugins "$plugins"
 systemctl reload cluster-host
 has_member() { cluster-host members | grep --quiet --word-regexp "$1"; }
 wait_until "the plugin cannot read the file" has_member closed@h
@@ -138,7 +136,6 @@ wait_until "the log has a warning about Landlock" is_warned
 rm "$forbidden" /var/lib/cluster-host/test-file
 systemctl daemon-reload
 sed -i '/^\[topologies.command\]/,$d' "$config"
-cluster-host plugins lock --config "$config" --plugins "$plugins"
 systemctl restart cluster-host
 wait_until "both topologies run" running
 pid=$(property MainPID)
@@ -212,7 +209,7 @@ step "remove and purge: no file stays"
 dpkg --remove cluster-host
 if systemctl is-active --quiet cluster-host cluster-host@api; then fail "a service still runs"; fi
 [[ -e $config ]] || fail "removing the package deleted the configuration"
-rm /etc/cluster-host/{plugins.lock,secret,api.toml}
+rm /etc/cluster-host/{secret,api.toml}
 dpkg --purge cluster-host
 inventory >/tmp/after
 diff /tmp/before /tmp/after || fail "the files differ from before the installation"

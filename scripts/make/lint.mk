@@ -34,9 +34,11 @@ advisories: setup-deny ## Check dependencies for known vulnerabilities. Download
 
 # The feature `host` is for cluster-host itself, and not part of the promise in docs/internals/abi.md.
 .PHONY: semver
-semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-rev "$$(scripts/frozen-commit.sh)" --release-type minor --only-explicit-features
+semver: SEMVER_CHECKS = $(CARGO) semver-checks --baseline-root "$(TARGET)/frozen" --release-type minor --only-explicit-features
 semver: ## Check that plugins written for the frozen SDK still compile
 	scripts/setup/cargo.sh semver-checks
+	mkdir -p "$(TARGET)/frozen"
+	tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$(TARGET)/frozen"
 	$(SEMVER_CHECKS) --package cluster-core --features serde
 	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
 

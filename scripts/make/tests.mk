@@ -76,7 +76,7 @@ test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-ne
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
 test-marked: debug
-	$(WITH) namespaces curl elixir erlang ip jq knotd make minisign nft openssl python3 -- \
+	$(WITH) namespaces c++ curl elixir erlang ip jq knotd make minisign nft openssl python3 -- \
 	    $(RUST_TESTS) --ignored $(addprefix --skip ,$(NOT_LONG))
 
 .PHONY: test-as-root
@@ -165,6 +165,13 @@ test-upgrade: debug setup-real ## Roll clusters from the last release to this co
 	$(WITH) erlang elixir -- tests/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
 	$(WITH) erlang elixir -- tests/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
 	$(WITH) namespaces ip nft python3 erlang -- python3 -B tests/upgrade/roll.py "$(UPGRADE)" $(if $(SETUPS),--setups $(SETUPS))
+
+# Cargo gives dependencies other features for each crate, so this compiles for a long time.
+.PHONY: test-each-crate
+test-each-crate: ## Run `cargo test --package` for each crate on its own
+	for crate in cluster-{core,client,sdk,datagram,detector,plugin,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	    $(CARGO) test --quiet --package "$$crate"; \
+	done
 
 .PHONY: test-portable
 test-portable: ## Run the tests that need no Linux, such as on macOS

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::{
     Exit,
     output::Colour,
-    plugins::{self, DirectoryArgs},
+    plugins::{self, DaemonArgs},
 };
 use crate::config::{self, Config, Diagnostic, LoadedConfig};
 
@@ -40,7 +40,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     #[command(flatten)]
-    directory: DirectoryArgs,
+    daemon: DaemonArgs,
     /// Print one JSON object: {valid, errors, warnings, summary}
     #[arg(long)]
     json: bool,
@@ -90,7 +90,7 @@ struct Summary<'a> {
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // Errors of the plugin directory are reported if a topology needs a plugin.
-    let mut registry = plugins::registry(&args.directory.plugins)?;
+    let mut registry = plugins::registry(&args.daemon.directories(Some(&args.config))?)?;
     let format = match (args.json, io::stdout().is_terminal()) {
         (true, _) => Format::Json,
         (false, true) => Format::Snippets(Colour::of_stdout()),

@@ -50,7 +50,7 @@ impl Files {
 }
 
 /// `doctor` runs the commands in a configuration, often as root. So another user must not choose them.
-fn is_trusted(file: &Path) -> bool {
+pub(super) fn is_trusted(file: &Path) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let is_own = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.uid() == 0 || it.uid() == user);
     is_own(file) && file.parent().is_some_and(is_own)

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::{
     Exit,
     logging::{self, LogFormat, LogLevel},
-    plugins::DirectoryArgs,
+    plugins::DaemonArgs,
     print_error,
 };
 use crate::config::{self, CLUSTER_DEFAULT, IsolationConfig};
@@ -37,7 +37,7 @@ pub(super) struct DiscoverArgs {
     #[arg(long, value_name = "CONFIG")]
     config: Option<String>,
     #[command(flatten)]
-    directory: DirectoryArgs,
+    daemon: DaemonArgs,
     /// Name of the cluster, for the strategy gossip
     #[arg(long, value_name = "NAME", default_value = CLUSTER_DEFAULT)]
     cluster: String,
@@ -64,7 +64,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
         }
         None => Value::Object(Map::new()),
     };
-    let registry = args.directory.scan()?;
+    let registry = args.daemon.registry(None)?;
     let source = match registry.find(ExportKind::Strategy, &args.name) {
         Ok(source) => source,
         Err(error) => {

@@ -11,7 +11,7 @@ use super::{
     Exit,
     options::OptionTable,
     output::{Cell, Colour, Table},
-    plugins::DirectoryArgs,
+    plugins::DaemonArgs,
     print_error,
 };
 use crate::config::IsolationConfig;
@@ -22,7 +22,7 @@ pub struct StrategiesArgs {
     /// Strategy or connector whose options are shown
     name: Option<String>,
     #[command(flatten)]
-    directory: DirectoryArgs,
+    daemon: DaemonArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -70,7 +70,7 @@ struct OfferRow<'a> {
 /// # Errors
 /// The directory cannot be read, the plugin cannot be loaded, or `out` cannot be written.
 pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let registry = args.directory.scan()?;
+    let registry = args.daemon.registry(None)?;
     match &args.name {
         None => list(&registry, args.json, out),
         Some(name) => describe(&registry, name, args.json, out),

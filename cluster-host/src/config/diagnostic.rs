@@ -105,8 +105,8 @@ pub struct LoadedConfig {
     pub config: Config,
     /// Topologies whose nodes do not receive the result of `[node.check]`, if the plugins were checked.
     pub(super) unannounced: Vec<cluster_core::TopologyName>,
-    /// Rejected plugin files that may have been meant to replace a built-in strategy.
-    pub(super) rejected_files: Vec<cluster_core::Reason>,
+    /// Warnings about plugin files that are missing, rejected or replaced.
+    pub(crate) plugin_warnings: Vec<Diagnostic>,
     /// The node's address, if it comes from an interface.
     pub(crate) derived_address: Option<DerivedAddress>,
     file: PathBuf,
@@ -218,7 +218,7 @@ impl LoadedConfig {
         Self {
             config,
             unannounced: Vec::new(),
-            rejected_files: Vec::new(),
+            plugin_warnings: Vec::new(),
             derived_address: None,
             file: file.to_owned(),
             spans,

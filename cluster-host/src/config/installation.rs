@@ -7,7 +7,8 @@ use nix::unistd::User;
 use super::{Config, LoadedConfig, settings::SYSTEM_DIRECTORY};
 
 const MAIN_FILE: &str = "cluster.toml";
-const SERVICE_USER: &str = "cluster-host";
+/// The user of the systemd services.
+pub(crate) const SERVICE_USER: &str = "cluster-host";
 pub(crate) const COPY_HELP: &str = "for a second service, change `service` and `port` in [node]";
 
 /// Part of `[node]` that a copy of the main file has kept.

@@ -27,17 +27,13 @@ use crate::net::host_and_port;
 #[must_use]
 pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     let topologies = &loaded.config.topologies;
-    let mut warnings = Vec::new();
+    let mut warnings = loaded.plugin_warnings.clone();
     let mut warn = |path: &str, message: String, help: &str| {
         let help = (!help.is_empty()).then(|| help.to_owned());
         warnings.push(loaded.error(path, message).with_help(help).into_warning());
     };
     if topologies.is_empty() {
         warn("topologies", "without a topology, no node is discovered".to_owned(), "");
-    }
-    for reason in &loaded.rejected_files {
-        let message = format!("{}, so it replaces no built-in strategy", reason.message());
-        warn("plugins", message, reason.help().unwrap_or_default());
     }
     warn_about_local_node(loaded, &mut warn);
     warn_about_service(loaded, &mut warn);

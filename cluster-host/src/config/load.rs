@@ -128,25 +128,43 @@ pub fn check(
     partial.into_result()
 }
 
-/// Returns `[plugins]` and the valid topologies of a file. Other errors are ignored, because a command often lacks the
-/// variables of the daemon.
+/// Returns an error for each variable of a file that isn't set. An unreadable file has none.
+pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
+    Document::parse(&read(path).unwrap_or_default(), env).map(|document| document.errors).unwrap_or_default()
+}
+
+/// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
+///
+/// Other errors are ignored, because a command often lacks the daemon's environment. A reference to a variable that
+/// isn't set stays in its value.
 pub(crate) fn load_plugin_settings(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Config, Vec<Diagnostic>> {
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    if let Ok(loaded) = Config::load(path, env) {
+        return Ok(loaded);
+    }
+
     let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
     let mut document = Document::parse(&text, env)
         .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
-    document.errors.retain(may_concern_plugins);
+    document.errors.clear();
     let topologies = take(&mut document.value, "topologies", Value::is_object);
     if let Value::Object(tables) = &mut document.value {
-        tables.retain(|key, _| key == "plugins");
+        tables.retain(|key, _| key == "plugins" || key == "secret");
     }
-    let mut config = PartialConfig::from_document(path, document, env).into_result()?.config;
-    if let Some(Value::Object(topologies)) = topologies {
-        config.topologies = ConfigParser::default().topologies(topologies);
+    let mut loaded = PartialConfig::from_document(path, document, env).into_result()?;
+    if let Some(Value::Object(mut topologies)) = topologies {
+        // A variable in any other option would make its whole topology invalid.
+        for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
+            topology.retain(|key, _| matches!(key.as_str(), "strategy" | "config" | "connect" | "opts"));
+            if let Some(Value::Object(opts)) = topology.get_mut("opts") {
+                opts.retain(|key, _| key == "isolation");
+            }
+        }
+        loaded.config.topologies = ConfigParser::default().topologies(topologies);
     }
-    Ok(config)
+    Ok(loaded)
 }
 
 /// Checks a configuration in JSON, as [`check`] does for a file. See [`Config::from_json`].
@@ -166,15 +184,10 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
         let error = loaded.error("plugins", reason.message());
         return vec![error.with_help(reason.help().map(str::to_owned)).about_plugin()];
     }
-    loaded.config.protect_secret(registry, Some(loaded.file()));
-    match registry.apply_config(&loaded.config.plugins) {
-        Ok(()) => {
-            loaded.rejected_files = validate::rejected_files(&loaded.config, registry);
-            loaded.unannounced = validate::unannounced(&loaded.config, registry);
-            validate(loaded, registry)
-        }
-        Err(error) => vec![loaded.error("plugins.lock", error.to_string()).about_plugin()],
-    }
+    loaded.config.apply_to(registry, Some(loaded.file()));
+    loaded.plugin_warnings = validate::plugin_warnings(loaded, registry);
+    loaded.unannounced = validate::unannounced(&loaded.config, registry);
+    validate(loaded, registry)
 }
 
 impl PartialConfig {
@@ -194,6 +207,11 @@ impl PartialConfig {
         let directory = path.parent().unwrap_or_else(|| Path::new(""));
         if let Some(secret) = value.get_mut("secret") {
             resolve_files(secret, directory);
+        }
+        if let Some(Value::Object(pins)) = value.get_mut("plugins") {
+            for token in pins.values_mut().filter_map(|pin| pin.get_mut("token")) {
+                resolve_files(token, directory);
+            }
         }
         let hints = AddressHints::new(&value, path, env);
         let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };

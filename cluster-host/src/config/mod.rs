@@ -14,8 +14,8 @@
 //! opts = { restart = "transient", deadline = "5s" }
 //! prune = { after = "30s" }              # or "never"
 //!
-//! [plugins]                              # plugin files that may be loaded
-//! lock = "plugins.lock"
+//! [plugins.desks]                        # a third-party plugin, pinned to one version
+//! sha256 = "…"
 //!
 //! [[on_event]]                           # a command or a POST request for each event
 //! name = "pager"
@@ -54,7 +54,7 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub use cluster_plugin::{IsolationConfig, PluginsConfig, ProcessConfig, Variables};
+pub use cluster_plugin::{IsolationConfig, PluginPin, PluginsConfig, ProcessConfig, Variables};
 
 pub use self::{
     check::CheckConfig,
@@ -76,7 +76,7 @@ pub use self::{
 pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
-    load::{check_json, load_plugin_settings, pin_and_validate, read},
+    load::{check_json, load_plugin_settings, pin_and_validate, read, unset_variables},
     node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
     settings::SYSTEM_DIRECTORY,
     state::state_home,

@@ -56,7 +56,8 @@ pub struct Config {
     /// The DNS interface. The table enables it.
     #[serde(default)]
     pub dns: Option<DnsConfig>,
-    /// Plugin files that may be loaded.
+    /// Pins a third-party plugin to one version. NAME is that of its strategy or connector. Once any plugin is pinned, the
+    /// daemon loads only pinned plugins and those that came with it.
     #[serde(default)]
     pub plugins: PluginsConfig,
     /// Conditions of readiness.
@@ -133,12 +134,14 @@ impl Config {
         local
     }
 
-    /// Keeps the `secret` from the plugins of a registry. The `file` of the configuration may contain it too.
-    pub(crate) fn protect_secret(&self, registry: &mut PluginRegistry, file: Option<&Path>) {
+    /// Selects the pinned plugins of a registry, and keeps the secrets from them. The `file` of the configuration may
+    /// contain the `secret` too.
+    pub(crate) fn apply_to(&self, registry: &mut PluginRegistry, file: Option<&Path>) {
+        registry.apply_config(&self.plugins);
+        // This directory also has the next secret, and those of the machine's other daemons.
+        registry.hide(vec![SYSTEM_DIRECTORY.into()]);
         if !self.secret.is_empty() {
-            // The directory also has the next secret, and those of other clusters.
-            let paths =
-                self.secret.iter().filter_map(|it| it.path().or(file)).chain([SYSTEM_DIRECTORY.as_ref()]);
+            let paths = self.secret.iter().filter_map(|it| it.path().or(file));
             registry.protect_secret(paths.map(Path::to_owned).collect());
         }
     }
@@ -184,7 +187,7 @@ impl Config {
             [Some(certificate), Some(key), client_ca.as_mut()]
         });
         let paths = tls.into_iter().flatten().flatten();
-        let paths = paths.chain(&mut self.api.token_file).chain(&mut self.plugins.lock);
+        let paths = paths.chain(&mut self.api.token_file);
         let paths = paths.chain(
             self.node
                 .iter_mut()

@@ -316,34 +316,21 @@ fn reports_why_a_file_cannot_be_read() {
     assert_eq!(load("full.toml", Some(&vec![b'\n'; 1024 * 1024])), "");
 }
 
-const KEY: &str = "RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3";
-
 #[test]
 fn a_relative_path_starts_at_the_directory_of_the_file() {
-    let text = format!("[plugins]\nlock = 'plugins.lock'\ntrusted_keys = ['{KEY}']\n");
-    let loaded = Config::parse(Path::new("/etc/host.toml"), &text, &|_| None);
-    expect![[r#"
-        PluginsConfig {
-            lock: Some(
-                "/etc/plugins.lock",
-            ),
-            trusted_keys: [
-                RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3,
-            ],
-            sha256: [],
-        }
-    "#]]
-    .assert_debug_eq(&loaded.unwrap().config.plugins);
+    let text = format!("[plugins.desks]\nsha256 = '{}'\ntoken = {{ file = 'token' }}\n", "0".repeat(64));
+    let loaded = Config::parse(Path::new("/etc/host.toml"), &text, &|_| None).unwrap();
+    let token = loaded.config.plugins["desks"].token.as_ref().unwrap();
+    assert_eq!(token.path(), Some(Path::new("/etc/token")));
 }
 
 #[test]
 fn reports_errors_in_the_plugins_section() {
     check(
-        &format!("[plugins]\nlok = 'plugins.lock'\nlock = 5\ntrusted_keys = ['{KEY}', 'RWQ']\n"),
+        "[plugins.desks]\nsha256 = 'abc'\n[plugins.chairs]\nsource = 'chairs.toml'\n",
         &expect![[r#"
-            host.toml:2: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `sha256`, `trusted_keys`
-            host.toml:3: plugins.lock: expected path string, found 5
-            host.toml:4: plugins.trusted_keys[1]: "RWQ" is not a public key of minisign: use the second line of minisign.pub
+            host.toml:2: plugins.desks.sha256: "abc" is not a SHA-256 hash: write its 64 hexadecimal digits
+            host.toml:3: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.)
         "#]],
     );
 }

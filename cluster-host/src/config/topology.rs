@@ -147,6 +147,12 @@ impl TopologyConfig {
         }
     }
 
+    /// Returns the strategy, and the connector if there is one.
+    pub(crate) fn components(&self) -> impl Iterator<Item = (ExportKind, &str)> {
+        let connector = self.connect.connector().map(|it| (ExportKind::Connector, it.name.as_str()));
+        [(ExportKind::Strategy, self.strategy.as_str())].into_iter().chain(connector)
+    }
+
     /// Checks that the plugin of the strategy may receive its options.
     pub(crate) fn check_recipient(&self, registry: &PluginRegistry) -> Result<(), Reason> {
         match registry.find(ExportKind::Strategy, &self.strategy) {

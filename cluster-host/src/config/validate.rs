@@ -1,7 +1,9 @@
 //! Checks the options of strategies and connectors with their plugins.
 
 use cluster_core::{Reason, TopologyName};
-use cluster_plugin::{LoadError, PluginRegistry, RejectedPlugin, connectors::stdio, open_plugin};
+use cluster_plugin::{
+    LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, connectors::stdio, open_plugin,
+};
 use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
 
 use super::{
@@ -96,16 +98,47 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
     silent.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the rejected plugin files if a topology uses a built-in strategy. Without such a strategy, a
-/// rejected file that the configuration needs is an error.
-pub(super) fn rejected_files(config: &Config, registry: &PluginRegistry) -> Vec<Reason> {
-    let is_builtin = |topology: &TopologyConfig| {
-        registry.find(ExportKind::Strategy, &topology.strategy).is_ok_and(|source| source.path().is_none())
+/// Warns wherever a topology doesn't get the plugin that its operator may expect.
+pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
+    let mut warnings = Vec::new();
+    let mut warn = |path: &str, message: String, help: Option<String>| {
+        warnings.push(loaded.error(path, message).with_help(help).about_plugin().into_warning());
     };
-    if !config.topologies.values().any(is_builtin) {
-        return Vec::new();
+
+    let mut may_stand_in = false;
+    for (topology_name, topology) in &loaded.config.topologies {
+        let path = topology::path(topology_name);
+        for (kind, name) in topology.components() {
+            match (registry.find(kind, name), registry.replaced(kind, name)) {
+                (Ok(source), Some(replaced)) => {
+                    let message = format!("{source} replaces the {kind} {name} of {replaced}");
+                    warn(
+                        &path,
+                        message,
+                        Some("to use the one that comes with cluster-host, remove that file".to_owned()),
+                    );
+                }
+                (Ok(source), None) => {
+                    let is_shipped = source.manifest().is_shipped && !loaded.config.plugins.is_empty();
+                    may_stand_in |= kind == ExportKind::Strategy && (source.path().is_none() || is_shipped);
+                }
+                (Err(error), _) if error.cause == LookupErrorCause::NotInstalled => {
+                    warn(&path, error.message, Some(error.help));
+                }
+                (Err(_), _) => {}
+            }
+        }
     }
-    registry.files().iter().filter_map(|file| file.result.as_ref().err()).map(rejection_reason).collect()
+
+    // One of our strategies may be standing in for a rejected file. Otherwise, needing such a file is an error.
+    if may_stand_in {
+        for rejected in registry.files().iter().filter_map(|file| file.result.as_ref().err()) {
+            let RejectedPlugin { path, reason } = rejected;
+            let message = format!("{}: {reason}, so it replaces no built-in strategy", path.display());
+            warn("plugins", message, rejected.help());
+        }
+    }
+    warnings
 }
 
 struct Validator<'a> {
@@ -167,6 +200,8 @@ impl Validator<'_> {
         let PluginValidation { kind, name, isolation, .. } = component;
         let source = match self.registry.find(*kind, name) {
             Ok(source) => source,
+            // This is only a warning, so that a pin may arrive before its plugin.
+            Err(error) if error.cause == LookupErrorCause::NotInstalled => return,
             Err(error) => return self.unusable(component, &Reason::new(error.message).with_help(error.help)),
         };
         let environment = isolation.process().environment().validate();
@@ -207,13 +242,7 @@ fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> O
 
 /// Returns why a plugin cannot be loaded, and how to fix it.
 pub(crate) fn load_reason(error: LoadError) -> Reason {
-    match error {
-        LoadError::Rejected(rejected) => rejection_reason(&rejected),
-        error => error.to_string().into(),
-    }
-}
-
-fn rejection_reason(rejected: &RejectedPlugin) -> Reason {
+    let LoadError::Rejected(rejected) = error else { return error.to_string().into() };
     let reason = Reason::new(format!("{}: {}", rejected.path.display(), rejected.reason));
     match rejected.help() {
         Some(help) => reason.with_help(help),

@@ -9,6 +9,7 @@ use cluster_core::{
     Health, Now, TopologyName,
     membership::{ConnectorId, ConnectorInput},
 };
+use cluster_plugin::CodeId;
 use cluster_sdk::StopReason;
 
 use super::{
@@ -113,6 +114,13 @@ impl Controller {
 
     fn apply_connector(&mut self, id: ConnectorId, desired: &DesiredConnector, now: Now) {
         let instance_id = InstanceId::Connector(id);
+        // Stopping a connector would take its members down, so the old version runs until the pinned one is installed.
+        if desired.plugin.code_id == CodeId::Missing
+            && let Some(instance) = self.instances.get_mut(&instance_id)
+        {
+            return instance.set_topologies(&desired.topologies);
+        }
+
         let before = self.active.connectors.insert(id, ActiveConnector::new(desired));
         let (Some(instance), Some(before)) = (self.instances.get_mut(&instance_id), before) else {
             if desired.attaches() {

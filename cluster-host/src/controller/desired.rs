@@ -1,7 +1,7 @@
 //! Desired state: a configuration with its plugins, found and checked. Creating it starts and changes
 //! nothing.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_client::Isolation;
 use cluster_core::{
@@ -9,7 +9,10 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
-use cluster_plugin::{CodeId, LoadError, LookupError, PluginHandle, PluginRegistry, TrustError, open_plugin};
+use cluster_plugin::{
+    CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry,
+    open_plugin,
+};
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode,
     config::key_path,
@@ -76,9 +79,6 @@ pub enum StartError {
     /// The state directory cannot be used. (operator)
     #[error(transparent)]
     State(#[from] StateError),
-    /// The lock file of the plugins cannot be used. (operator)
-    #[error(transparent)]
-    Trust(#[from] TrustError),
 }
 
 /// A configuration with the plugins that it needs.
@@ -117,9 +117,9 @@ pub(crate) struct DesiredConnector {
 pub(crate) struct ResolvedPlugin {
     pub(crate) plugin: PluginHandle,
     pub(crate) code_id: CodeId,
-    /// Name of the plugin for people.
-    pub(crate) source: String,
-    version: String,
+    /// Name of the plugin for people. Like the version, it's unknown if the plugin is not installed.
+    source: Option<String>,
+    version: Option<String>,
 }
 
 /// Finds the plugins of a configuration.
@@ -141,10 +141,7 @@ struct PluginRef<'a> {
 impl DesiredState {
     /// Finds and checks the plugins of a configuration.
     pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
-        if registry.config() != &config.plugins {
-            registry.apply_config(&config.plugins)?;
-        }
-        config.protect_secret(registry, None);
+        config.apply_to(registry, None);
         let resolver = Resolver { registry, local: config.local_node(0) };
         let mut desired =
             Self { config: Config::default(), topologies: BTreeMap::new(), connectors: Vec::new() };
@@ -230,8 +227,18 @@ impl DesiredState {
 impl Resolver<'_> {
     /// Finds a plugin. A plugin that is linked in also checks its options, which costs nothing.
     fn resolve(&self, topology: &TopologyName, wanted: &PluginRef<'_>) -> Result<ResolvedPlugin, StartError> {
-        let source = self.registry.find(wanted.kind, wanted.name);
-        let source = source.map_err(|error| StartError::Lookup { topology: topology.clone(), error })?;
+        let source = match self.registry.find(wanted.kind, wanted.name) {
+            Ok(source) => source,
+            Err(error) if error.cause == LookupErrorCause::NotInstalled => {
+                return Ok(ResolvedPlugin {
+                    plugin: Arc::new(MissingPlugin(error)),
+                    code_id: CodeId::Missing,
+                    source: None,
+                    version: None,
+                });
+            }
+            Err(error) => return Err(StartError::Lookup { topology: topology.clone(), error }),
+        };
         let config = wanted.config.to_value();
         let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
         let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;
@@ -249,8 +256,8 @@ impl Resolver<'_> {
         Ok(ResolvedPlugin {
             plugin,
             code_id: source.code_id(),
-            source: source.to_string(),
-            version: source.manifest().version.clone(),
+            source: Some(source.to_string()),
+            version: Some(source.manifest().version.clone()),
         })
     }
 }
@@ -311,8 +318,8 @@ impl DesiredTopology {
     pub(crate) fn stats(&self) -> TopologyStats {
         TopologyStats {
             strategy: self.config.strategy.clone(),
-            plugin: Some(self.plugin.source.clone()),
-            plugin_version: Some(self.plugin.version.clone()),
+            plugin: self.plugin.source.clone(),
+            plugin_version: self.plugin.version.clone(),
             isolation: self.plugin.isolation(),
             connector: self.config.connect.name().to_owned(),
             connector_isolation: self.connector_isolation,
@@ -332,6 +339,11 @@ impl DesiredTopology {
     }
 
     pub(crate) fn policy(&self) -> RestartPolicy {
+        // Giving up would stop the topology, although it's only waiting for its plugin.
+        if self.plugin.code_id == CodeId::Missing {
+            return DesiredConnector::policy();
+        }
+
         let opts = &self.config.opts;
         RestartPolicy {
             restart: opts.restart,

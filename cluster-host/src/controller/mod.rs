@@ -58,7 +58,7 @@ pub(crate) use self::{
     instance::STOP_MAX,
     local_node::{LocalNodeTracker, incarnation_at},
     mailbox::Mailbox,
-    reload::{ConfigReloader, log_replacements, send_command},
+    reload::{ConfigReloader, send_command},
 };
 pub use self::{
     desired::StartError,

@@ -6,7 +6,7 @@
 //! ```
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt, fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
@@ -16,7 +16,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{EventLog, NodeName, TopologyName};
-use cluster_plugin::{PluginFile, PluginRegistry, Source, signature_path};
+use cluster_plugin::{PluginFile, PluginRegistry, Source};
 use cluster_sdk::watch::FileWatcher;
 use tokio::{
     sync::{Mutex, mpsc, oneshot, watch},
@@ -142,25 +142,20 @@ impl ConfigReloader {
         Arc::clone(&self.seen.lock().await.registry)
     }
 
-    /// Reloads each time when the configuration, the lock file or a plugin changes. Returns only if watching
+    /// Reloads each time when the configuration or a plugin changes. Returns only if watching
     /// fails.
     pub(crate) async fn reload_on_changes(&self, commands: &mpsc::Sender<Command>) -> io::Result<()> {
         loop {
-            let paths = self.watched_paths().await;
-            let watched = paths.clone();
-            let mut watcher = spawn_blocking(move || FileWatcher::new(watched)).await??;
-            self.reload_if_changed(commands).await;
-            if self.watched_paths().await == paths {
-                watcher.changed().await?;
-                let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
-                let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
-            }
-        }
-    }
+            let registry = self.registry().await;
+            let paths = [std::slice::from_ref(&self.config), registry.directories()].concat();
+            drop(registry);
 
-    async fn watched_paths(&self) -> Vec<PathBuf> {
-        let registry = self.registry().await;
-        files(&self.config, &registry).chain(registry.directories().to_vec()).collect()
+            let mut watcher = spawn_blocking(move || FileWatcher::new(paths)).await??;
+            self.reload_if_changed(commands).await;
+            watcher.changed().await?;
+            let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
+            let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
+        }
     }
 
     /// Reads the configuration and the plugins again, and applies them.
@@ -191,7 +186,6 @@ impl ConfigReloader {
             let ValidatedConfig { desired, warnings } = checked?;
             let changes = send_command(commands, |answer| Command::Apply(desired, answer)).await?;
             let plugin_files = file_changes(&seen.registry, &registry);
-            log_replacements(&seen.registry, &registry);
             seen.registry = Arc::new(registry);
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
@@ -257,21 +251,6 @@ fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, 
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
     let desired = Arc::new(DesiredState::new(loaded.config, registry)?);
     Ok(ValidatedConfig { desired, warnings })
-}
-
-/// Logs each plugin file that begins or ceases to replace built-in strategies or connectors.
-pub(crate) fn log_replacements(old: &PluginRegistry, new: &PluginRegistry) {
-    let replacements = |registry: &PluginRegistry| -> BTreeSet<_> {
-        let replacement = |file: &PluginFile| Some((file.path.clone(), registry.replaced_by(file)?));
-        registry.files().iter().filter_map(replacement).collect()
-    };
-    let (old, new) = (replacements(old), replacements(new));
-    for (file, builtin) in old.difference(&new) {
-        info!(file = %file.display(), builtin, "plugin file no longer replaces built-in code");
-    }
-    for (file, builtin) in new.difference(&old) {
-        info!(file = %file.display(), builtin, "plugin file replaces built-in code");
-    }
 }
 
 /// Describes how the plugin files differ between two scans.
@@ -341,16 +320,8 @@ fn lines(problems: &[Diagnostic]) -> String {
     problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the paths of the configuration, the lock file and its signature.
-fn files(config: &Path, registry: &PluginRegistry) -> impl Iterator<Item = PathBuf> {
-    let lock = registry.config().lock.clone();
-    let signature = lock.as_deref().map(signature_path);
-    [Some(config.to_owned()), lock, signature].into_iter().flatten()
-}
-
 impl Fingerprint {
-    /// Reads the metadata of the configuration, the lock file, its signature, and the files in the plugin
-    /// directory.
+    /// Reads the metadata of the configuration and of the files in the plugin directories.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
         let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
         let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));
@@ -358,7 +329,7 @@ impl Fingerprint {
             let metadata = fs::metadata(&path).ok()?;
             Some((path, (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())))
         };
-        Self(files(config, registry).chain(entries.take(FILES_MAX)).filter_map(with_metadata).collect())
+        Self(entries.take(FILES_MAX).chain([config.to_owned()]).filter_map(with_metadata).collect())
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
     config::Config,
     controller::{
         ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
-        STOP_MAX, StartError, Stop, incarnation_at, log_replacements,
+        STOP_MAX, StartError, Stop, incarnation_at,
     },
     net::Listener,
     platform,
@@ -154,7 +154,6 @@ impl HostBuilder {
         let servers = Servers::bind(&config, api, probes)?;
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
-        log_replacements(&PluginRegistry::new(), &registry);
         let new_epoch = Epoch(random.u64(..));
         let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();

@@ -2,7 +2,7 @@
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
 use cluster_core::TopologyName;
-use cluster_plugin::{InspectedPlugin, PluginManifest, PluginRegistry, RejectedPlugin, Source, TrustLevel};
+use cluster_plugin::{InspectedPlugin, PluginManifest, PluginRegistry, RejectedPlugin, Source};
 use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
@@ -72,15 +72,8 @@ fn identity(manifest: &PluginManifest) -> PluginIdentity {
 }
 
 fn trust(inspected: &InspectedPlugin) -> PluginTrust {
-    let (trust, signed_by) = match &inspected.trust {
-        TrustLevel::Unverified => ("unverified", None),
-        TrustLevel::Shipped => ("shipped", None),
-        TrustLevel::Pinned => ("pinned", None),
-        TrustLevel::Locked { signed_by } => ("locked", signed_by.clone()),
-        TrustLevel::Signed { by } => ("signed", Some(by.clone())),
-    };
     let sha256 = inspected.content.map(|content| content.to_string());
-    PluginTrust { trust: trust.to_owned(), signed_by, sha256 }
+    PluginTrust { trust: inspected.trust.to_string(), sha256 }
 }
 
 fn rejection(rejected: &RejectedPlugin) -> PluginRejection {

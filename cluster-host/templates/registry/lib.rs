@@ -68,7 +68,7 @@ impl Registry for NewcomerStrategy {
     /// Returns the entries that have not expired. Return an error if this fails, never an empty list.
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         let files = match fs::read_dir(&self.directory) {
-            // No node has announced itself yet.
+            // `list` runs before `announce`, so this is what the first node finds.
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             files => files.with_context(|| format!("reading {}", self.directory.display()))?,
         };
@@ -83,7 +83,7 @@ impl Registry for NewcomerStrategy {
         Ok(nodes)
     }
 
-    // If your store can notify about changes, also implement `changed`.
+    // If your store can notify about changes, also implement `changed`. Ignore renewals there.
 }
 
 /// Returns the node in a file, unless its entry has expired.

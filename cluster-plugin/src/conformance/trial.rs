@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_core::Health;
 use cluster_sdk::{
     ExportKind, Operation, Report, ReportError, StopReason,
     abi::table::Code,
@@ -47,6 +48,9 @@ struct Calls {
     /// Description of the first report, problem or completed operation.
     result: Option<String>,
     has_list: bool,
+    /// Last reason that the instance reported.
+    problem: Option<String>,
+    was_healthy: bool,
     /// First call that breaks a rule.
     violation: Option<Failure>,
     exit: Option<Exit>,
@@ -113,6 +117,12 @@ impl Trial {
                 "call `heartbeat` at that interval; in Rust, move blocking work to `spawn_blocking`",
             )),
         }
+    }
+
+    /// Returns the problem of an instance that has never been healthy.
+    pub(super) fn lasting_problem(&self) -> Option<String> {
+        let calls = self.record.lock();
+        if calls.was_healthy { None } else { calls.problem.clone() }
     }
 
     /// Stops the instance, and frees it.
@@ -207,7 +217,9 @@ impl HostCallbacks for Record {
     }
 
     fn status(&self, status: InstanceStatus) {
+        self.lock().was_healthy |= status.health == Health::Running;
         if let Some(reason) = status.reason {
+            self.lock().problem = Some(reason.to_string());
             self.set_result(format!("it runs, and is {}: {reason}", status.health));
         }
     }

@@ -1,13 +1,18 @@
 //! SHA-256 of the content of a file.
 
-use std::{fmt, fs::File, io, os::unix::fs::FileExt as _, str::FromStr};
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Read as _, Seek as _},
+    str::FromStr,
+};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use sha2::{Digest as _, Sha256};
 
 /// Size of one read.
 const CHUNK_BYTES: usize = 64 * 1024;
-const HASH_BYTES: usize = 32;
 
 /// SHA-256 of a content, written as 64 hexadecimal digits.
 ///
@@ -23,28 +28,12 @@ const HASH_BYTES: usize = 32;
 /// # Ok::<(), cluster_plugin::NotAHash>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ContentHash([u8; HASH_BYTES]);
+pub struct ContentHash([u8; 32]);
 
 /// A string that is not 64 hexadecimal digits.
 #[derive(Debug, thiserror::Error)]
 #[error("{0:?} is not a SHA-256 hash: write its 64 hexadecimal digits")]
 pub struct NotAHash(String);
-
-/// Reads a file from its beginning, whatever its position is.
-pub(crate) fn read_chunks(file: &File, mut on_chunk: impl FnMut(&[u8])) -> io::Result<()> {
-    let (mut buffer, mut position) = (vec![0; CHUNK_BYTES], 0);
-    loop {
-        let read = match file.read_at(&mut buffer, position) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            read => read?,
-        };
-        let Some(chunk) = buffer.get(..read).filter(|chunk| !chunk.is_empty()) else {
-            return Ok(());
-        };
-        on_chunk(chunk);
-        position += chunk.len() as u64;
-    }
-}
 
 impl ContentHash {
     /// Computes the hash of some bytes.
@@ -53,10 +42,15 @@ impl ContentHash {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// Computes the hash of a file.
-    pub(super) fn of(file: &File) -> io::Result<Self> {
+    /// Computes the hash of a file, and leaves its position at the beginning.
+    pub(super) fn of(mut file: &File) -> io::Result<Self> {
         let mut hasher = Sha256::new();
-        read_chunks(file, |chunk| hasher.update(chunk))?;
+        let mut buffer = vec![0; CHUNK_BYTES];
+        file.rewind()?;
+        while let read @ 1.. = file.read(&mut buffer)? {
+            hasher.update(buffer.get(..read).unwrap_or_default());
+        }
+        file.rewind()?;
         Ok(Self(hasher.finalize().into()))
     }
 }
@@ -65,19 +59,8 @@ impl FromStr for ContentHash {
     type Err = NotAHash;
 
     fn from_str(text: &str) -> Result<Self, NotAHash> {
-        let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        let mut hash = [0; HASH_BYTES];
-        let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-        if pairs.len() != HASH_BYTES || !rest.is_empty() {
-            return Err(NotAHash(text.to_owned()));
-        }
-        for (byte, [high, low]) in hash.iter_mut().zip(pairs) {
-            let (Some(high), Some(low)) = (digit(*high), digit(*low)) else {
-                return Err(NotAHash(text.to_owned()));
-            };
-            *byte = high << 4 | low;
-        }
-        Ok(Self(hash))
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).unwrap_or_default();
+        bytes.try_into().map(Self).map_err(|_other_length| NotAHash(text.to_owned()))
     }
 }
 
@@ -87,15 +70,9 @@ impl<'de> Deserialize<'de> for ContentHash {
     }
 }
 
-impl Serialize for ContentHash {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
 impl fmt::Display for ContentHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER_PERMISSIVE.encode_write(&self.0, f)
     }
 }
 

@@ -7,11 +7,8 @@ use std::{
 
 use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR};
 
-use super::GlibcVersion;
-use crate::{
-    platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE},
-    signature::{SignatureError, sign_command},
-};
+use super::{ExportId, GlibcVersion};
+use crate::platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE};
 
 /// Limit of the size of a plugin file.
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -185,18 +182,9 @@ pub enum RejectReason {
     /// The file could change between the check and the loading, because no copy can be made.
     #[error("cannot be copied to {SEALED_COPY_PLACE}: {0}")]
     NoSealedCopy(#[source] std::io::Error),
-    /// The lock file does not list the content.
-    #[error("not approved yet: its content is not in the lock file")]
-    NotApproved {
-        /// Command that adds the content.
-        command: String,
-    },
-    /// `sha256` of the configuration does not have this hash.
-    #[error("not approved: its hash is not in the configuration")]
-    NotPinned(super::ContentHash),
-    /// No trusted key signed the content.
-    #[error("{0}")]
-    Unsigned(#[source] SignatureError),
+    /// The configuration pins plugins, but not this one, which has these strategies and connectors.
+    #[error("not pinned: the config file pins plugins, but not this file")]
+    NotPinned(Vec<ExportId>),
     /// The processor does not have instructions that the plugin uses.
     #[error("needs a processor with {}, which this machine does not have", .0.join(", "))]
     CpuFeaturesMissing(Vec<&'static str>),
@@ -271,9 +259,11 @@ impl RejectReason {
             Self::CpuFeaturesMissing(_) => "build it without target-cpu=native".to_owned(),
             Self::StaticProgram => STATIC_PROGRAM_HELP.to_owned(),
             Self::NoSealedCopy(_) => SEALED_COPY_HELP.to_owned(),
-            Self::NotApproved { command } => format!("if you trust it, run {command}"),
-            Self::NotPinned(hash) => format!("if you trust it, add \"{hash}\" to `sha256` in [plugins]"),
-            Self::Unsigned(_) => format!("if you trust it, run {}", sign_command(file)),
+            Self::NotPinned(_) => {
+                format!(
+                    "if you trust it, pin it with the table that 'cluster-host plugins inspect {path}' prints"
+                )
+            }
         })
     }
 
@@ -304,8 +294,7 @@ impl RejectReason {
             Self::PanicAborts => "panic_aborts",
             Self::FeaturesMissing(_) => "features_missing",
             Self::NoSealedCopy(_) => "no_sealed_copy",
-            Self::NotApproved { .. } | Self::NotPinned(_) => "not_approved",
-            Self::Unsigned(_) => "unsigned",
+            Self::NotPinned(_) => "not_pinned",
             Self::CpuFeaturesMissing(_) => "cpu_features_missing",
             Self::StaticProgram => "static_program",
         }

@@ -1,7 +1,5 @@
 //! Name, version and exports of a plugin, read from its handshake.
 
-use std::fmt;
-
 use cluster_sdk::{
     ExportKind,
     abi::handshake::{
@@ -10,7 +8,7 @@ use cluster_sdk::{
     },
 };
 
-use super::RejectReason;
+use super::{ExportId, RejectReason};
 
 /// Name, version and exports of a plugin.
 ///
@@ -51,15 +49,6 @@ pub struct PluginManifest {
     pub cpu_features: u64,
     /// Strategies and connectors of the plugin.
     pub exports: Vec<ExportId>,
-}
-
-/// Kind and name of a strategy or connector.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ExportId {
-    /// Strategy or connector.
-    pub kind: ExportKind,
-    /// Name in a configuration.
-    pub name: String,
 }
 
 impl PluginManifest {
@@ -119,12 +108,6 @@ impl PluginManifest {
     #[must_use]
     pub fn exports(&self, kind: ExportKind, name: &str) -> bool {
         self.exports.iter().any(|export| export.kind == kind && export.name == name)
-    }
-}
-
-impl fmt::Display for ExportId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind, self.name)
     }
 }
 

@@ -3,6 +3,7 @@
 mod content_hash;
 mod elf;
 mod error;
+mod export_id;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod glibc_version;
@@ -16,7 +17,6 @@ mod shared_copy;
 use std::{
     fmt,
     fs::File,
-    io::Seek as _,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -30,16 +30,18 @@ use rustix::{
 };
 
 use self::library::PluginLibrary;
-pub(crate) use self::{content_hash::read_chunks, error::STATIC_PROGRAM_HELP, shared_copy::shared_copy};
 pub use self::{
     content_hash::{ContentHash, NotAHash},
     error::{PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
+    export_id::ExportId,
     glibc_version::GlibcVersion,
-    manifest::{ExportId, PluginManifest},
+    manifest::PluginManifest,
 };
+pub(crate) use self::{error::STATIC_PROGRAM_HELP, shared_copy::shared_copy};
 use crate::platform;
 
-const READ_FLAGS: OFlags =
+/// With these flags, opening a FIFO doesn't wait for a writer.
+pub(crate) const READ_FLAGS: OFlags =
     OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC).union(OFlags::NOCTTY);
 
 /// A plugin file that may be loaded.
@@ -75,27 +77,17 @@ pub struct InspectedPlugin {
 /// use cluster_plugin::TrustLevel;
 ///
 /// assert_eq!(TrustLevel::default().to_string(), "unverified");
-/// assert_eq!(TrustLevel::Locked { signed_by: None }.to_string(), "locked");
+/// assert_eq!(TrustLevel::Pinned.to_string(), "pinned");
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TrustLevel {
-    /// `[plugins]` is empty, and only root and the daemon's user can write to the file.
+    /// Nothing is pinned, and only root and the daemon's user can write to the file.
     #[default]
     Unverified,
     /// The content was installed with this program.
     Shipped,
     /// The configuration has the hash of the content.
     Pinned,
-    /// The lock file lists the content.
-    Locked {
-        /// Trusted key that signed the lock file.
-        signed_by: Option<String>,
-    },
-    /// A trusted key signed the content.
-    Signed {
-        /// The key.
-        by: String,
-    },
 }
 
 /// Identity of the code of a plugin. Two files with the same name and different code have different ones.
@@ -107,6 +99,8 @@ pub enum CodeId {
     Content(ContentHash),
     /// A file whose content was not hashed.
     File(FileId),
+    /// The pinned version is not installed.
+    Missing,
 }
 
 /// Identity of a file and of its last change. A new content changes it, in practice.
@@ -147,7 +141,7 @@ pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 ///
 /// # Errors
 /// As [`inspect`].
-pub fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
+pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
     in_directory_of(path, |directory| {
         let (copy, mut plugin) = inspect_hashed_copy(&directory.open_file(path)?, path)?;
         plugin.copy = Some(shared_copy(plugin.code_id(), || Ok::<_, RejectReason>(copy))?);
@@ -165,7 +159,11 @@ pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 
 /// Checks a file and returns it open, so that the checked file is the one that is loaded.
 pub(crate) fn open_file(path: &Path) -> Result<(File, InspectedPlugin), RejectedPlugin> {
-    in_directory_of(path, |directory| directory.inspect(path))
+    in_directory_of(path, |directory| {
+        let file = directory.open_file(path)?;
+        let plugin = inspect_open_file(&file, path)?;
+        Ok((file, plugin))
+    })
 }
 
 /// Checks a copy of a file that no process can change, and returns the copy. Another user may have written the file,
@@ -183,9 +181,8 @@ pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), R
 
 /// Adds the hash to [`inspect_copy`]. The position of the returned copy is its beginning.
 fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let (mut copy, mut plugin) = inspect_copy(file, path)?;
+    let (copy, mut plugin) = inspect_copy(file, path)?;
     plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
-    copy.rewind().map_err(RejectReason::Unreadable)?;
     Ok((copy, plugin))
 }
 
@@ -214,13 +211,6 @@ impl ProtectedDirectory {
         let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let directory = open(&path, flags, Mode::empty()).map_err(unreadable)?;
         Ok(Self(directory.into()))
-    }
-
-    /// Checks the file with the last component of `path` as its name.
-    pub(crate) fn inspect(&self, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-        let file = self.open_file(path)?;
-        let plugin = inspect_open_file(&file, path)?;
-        Ok((file, plugin))
     }
 
     /// Opens a file of the directory if only root and the daemon's user can write to it.
@@ -336,14 +326,11 @@ impl FileId {
 
 impl fmt::Display for TrustLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unverified => f.write_str("unverified"),
-            Self::Shipped => f.write_str("shipped"),
-            Self::Pinned => f.write_str("pinned"),
-            Self::Locked { signed_by: None } => f.write_str("locked"),
-            Self::Locked { signed_by: Some(key) } => write!(f, "locked, signed by {key}"),
-            Self::Signed { by } => write!(f, "signed by {by}"),
-        }
+        f.write_str(match self {
+            Self::Unverified => "unverified",
+            Self::Shipped => "shipped",
+            Self::Pinned => "pinned",
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     connectors,
-    test_plugin::{plugin, protected_directory, with_exports, write},
+    test_plugin::{FLAGS, plugin, protected_directory, with_exports, with_handshake, write},
 };
 
 /// Returns the error for a strategy, with the plugin directory as `DIR`.
@@ -56,35 +56,52 @@ fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
     let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
     assert_eq!(registry.find(ExportKind::Connector, "tcp").unwrap().path(), Some(&*path));
     assert_eq!(registry.find(ExportKind::Connector, "exec").unwrap().path(), None);
-    assert_eq!(registry.replaced_by(&registry.files()[0]).unwrap(), "connector tcp");
+    assert_eq!(registry.replaced(ExportKind::Connector, "tcp").unwrap().path(), None);
+    assert!(registry.replaced(ExportKind::Connector, "exec").is_none());
     let exports = registry.exports();
     let tcp = exports.iter().filter(|(export, _)| export.name == "tcp");
     assert_eq!(tcp.map(|(_, source)| source.path()).collect::<Vec<_>>(), [Some(&*path)]);
 }
 
 #[test]
+fn a_third_party_keeps_a_name_that_a_later_release_ships() {
+    let directory = protected_directory();
+    let [ours, theirs] = ["ours.so", "theirs.so"].map(|name| directory.path().join(name));
+    for (path, flags) in [(&ours, 3_u32), (&theirs, 1)] {
+        write(path, &with_handshake(&with_exports(&plugin(), "s:redis"), FLAGS, &flags.to_le_bytes()));
+    }
+
+    let registry = PluginRegistry::scan(directory.path());
+    let found = registry.find(ExportKind::Strategy, "redis").unwrap();
+    assert_eq!(found.path(), Some(&*theirs));
+    assert_eq!(registry.replaced(ExportKind::Strategy, "redis").unwrap().path(), Some(&*ours));
+    assert!(registry.check_shipped(found).is_err());
+}
+
+#[test]
 fn a_static_program_refuses_plugin_files_and_their_configuration() {
     let directory = protected_directory();
-    let error = |is_static, lock: Option<&str>| {
+    let error = |is_static, is_pinned: bool| {
         let mut registry = PluginRegistry { is_static, ..PluginRegistry::scan(directory.path()) };
         registry.check_files();
-        let config = PluginsConfig { lock: lock.map(PathBuf::from), ..PluginsConfig::default() };
+        let pins = serde_json::json!({ "a": { "sha256": "0".repeat(64) } });
+        let config = if is_pinned { serde_json::from_value(pins).unwrap() } else { PluginsConfig::new() };
         let error = registry.static_link_error(&config)?;
         assert_eq!(registry.sources().count(), 0);
         let text = format!("{}; {}", error.message(), error.help().unwrap());
         Some(text.replace(directory.path().to_str().unwrap(), "DIR"))
     };
-    assert_eq!(error(true, None), None);
+    assert_eq!(error(true, false), None);
     let registry =
         PluginRegistry { is_static: true, ..PluginRegistry::scan(&directory.path().join("missing")) };
     let unknown = registry.find(ExportKind::Strategy, "ec2").unwrap_err().to_string();
     assert!(unknown.contains("cannot load plugin files") && !unknown.contains("missing"), "{unknown}");
     assert!(!registry.find(ExportKind::Strategy, "k8s").unwrap_err().to_string().contains("static"));
-    assert!(error(true, Some("plugins.lock")).unwrap().ends_with(", or remove [plugins]"));
+    assert!(error(true, true).unwrap().ends_with(", or remove [plugins]"));
     write(&directory.path().join("a.so"), &plugin());
-    assert_eq!(error(false, Some("plugins.lock")), None);
+    assert_eq!(error(false, true), None);
     assert_eq!(
-        error(true, None).unwrap(),
+        error(true, false).unwrap(),
         "DIR/a.so cannot be used: this program is linked statically, and cannot load plugin files; use a \
          cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic), or remove the plugin files"
     );

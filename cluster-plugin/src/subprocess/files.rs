@@ -60,7 +60,7 @@ impl Files {
             of_config.filter(|((_, identity), can_be)| identity.is_some() || *can_be).map(|(path, _)| path);
         let of_variables = variables.map(|text| look(text.as_ref())).filter(|(_, it)| is_file(*it));
         let mut named: Vec<_> = of_config.chain(of_variables).collect();
-        if !hidden.is_empty() {
+        if hidden.iter().any(|path| path.exists()) {
             named.extend(RESOLVER_FILES.map(|path| look(path.as_ref())));
         }
         let granted =

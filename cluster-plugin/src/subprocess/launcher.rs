@@ -67,7 +67,7 @@ impl Launcher {
     pub(crate) fn new(
         program: &Path,
         source: Source<'_>,
-        process: ProcessConfig,
+        mut process: ProcessConfig,
         config: &Value,
         hidden: Vec<PathBuf>,
     ) -> Result<Self, LoadError> {
@@ -86,6 +86,7 @@ impl Launcher {
                 Some(loader::open_shared(plugin)?),
             ),
         };
+        add_named_variables(config, &mut process.pass_env);
         let config = config.clone();
         Ok(Self {
             program: program.to_owned(),
@@ -175,6 +176,27 @@ impl Launcher {
         let mut session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
         session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / KEEP_ALIVES))));
         Ok(ProcessInstance::new(session, receiver))
+    }
+}
+
+/// Adds each variable that a config names as `{ env = "NAME" }`. Naming it grants it, just as for a file.
+fn add_named_variables(config: &Value, names: &mut Vec<String>) {
+    let children: Vec<_> = match config {
+        Value::Array(items) => items.iter().collect(),
+        Value::Object(table) => {
+            // In `pass_env`, a star is a wildcard. Here it's more likely part of a selector for the label `env`.
+            if let Some(Value::String(name)) = table.get("env")
+                && table.len() == 1
+                && !name.contains('*')
+            {
+                names.push(name.clone());
+            }
+            table.values().collect()
+        }
+        _ => return,
+    };
+    for child in children {
+        add_named_variables(child, names);
     }
 }
 

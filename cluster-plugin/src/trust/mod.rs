@@ -1,175 +1,108 @@
-//! Decides which plugin files may be loaded, by `[plugins]`.
+//! Decides which plugin files may be loaded once the configuration pins a plugin.
 //!
-//! | `[plugins]` | a file is loaded if |
-//! |---|---|
-//! | empty | only root and the daemon's user can write to it |
-//! | `lock`, `sha256` | one of them has its hash, or it was installed with the program |
-//! | `trusted_keys` | the same; or one of the keys signed it, no other user can write to it, and the lock file does not list its plugin |
+//! A hash makes the owner and the mode of a file irrelevant, because the bytes that were hashed are the bytes that are
+//! loaded. Without any pin, [`inspect`](crate::inspect()) relies on the permissions instead.
 
-mod lock_file;
 mod shipped;
 
 use std::{
-    fs::{self, File},
-    os::unix::fs::OpenOptionsExt as _,
+    collections::BTreeMap,
+    fs::File,
+    io::Read as _,
     path::{Path, PathBuf},
 };
 
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, open};
 
-pub use self::lock_file::{LOCKED_VERSIONS_MAX, LockFile, LockFileError, LockedPlugin};
 pub(crate) use self::shipped::ShippedList;
 use crate::{
     config::PluginsConfig,
     inspect::{
-        InspectedPlugin, ProtectedDirectory, RejectReason, RejectedPlugin, TrustLevel, in_directory_of,
-        inspect, open_sealed_copy, read_chunks,
+        ContentHash, InspectedPlugin, READ_FLAGS, RejectReason, RejectedPlugin, TrustLevel, inspect_content,
     },
-    signature::{self, SignatureError, TrustedKey, sign_command},
+    release::{MANIFEST_BYTES_MAX, ReleaseFile},
+    scan::{PluginFile, is_plugin_file, version_hash},
 };
 
-/// Why the lock file cannot be used. No plugin file is loaded then.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TrustError {
-    /// The lock file cannot be read.
-    #[error(transparent)]
-    LockFile(#[from] LockFileError),
-    /// Other users can write to the lock file.
-    #[error("the lock file {0}")]
-    Unprotected(#[from] RejectedPlugin),
-    /// The lock file has no valid signature of a trusted key.
-    #[error("the lock file {}: {error}; run {}", path.display(), sign_command(path))]
-    Unsigned {
-        /// The lock file.
-        path: PathBuf,
-        /// Why no signature is valid.
-        #[source]
-        error: SignatureError,
-    },
-}
+/// Checks the files at `paths` against the pins. Returns the result for each, and the names of the pins that have no file.
+pub(crate) fn select(
+    pins: &PluginsConfig,
+    paths: &[PathBuf],
+    shipped: &ShippedList,
+) -> (Vec<PluginFile>, Vec<String>) {
+    let wanted: BTreeMap<_, _> =
+        pins.iter().map(|(name, pin)| (name, file_hash(pin.sha256, paths))).collect();
 
-/// The `[plugins]` in effect, with the content of its lock file.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct TrustPolicy {
-    config: PluginsConfig,
-    lock: LockFile,
-    lock_signed_by: Option<String>,
-}
+    // Other versions aren't even opened.
+    let is_wanted = |hash| wanted.values().any(|wanted| *wanted == hash);
+    let candidates =
+        paths.iter().filter(|path| is_plugin_file(path) || version_hash(path).is_some_and(is_wanted));
+    let candidates: Vec<_> = candidates.map(|path| inspect_content(path)).collect();
 
-impl TrustPolicy {
-    /// Reads the lock file. If there are trusted keys, this also checks its signature.
-    pub(crate) fn load(config: &PluginsConfig) -> Result<Self, TrustError> {
-        let mut policy = Self { config: config.clone(), ..Self::default() };
-        if let Some(path) = &config.lock {
-            (policy.lock, policy.lock_signed_by) = match config.trusted_keys.as_slice() {
-                [] => (protected_lock_file(path)?, None),
-                keys => signed_lock_file(path, keys)?,
-            };
-        }
-        Ok(policy)
-    }
-
-    pub(crate) fn config(&self) -> &PluginsConfig {
-        &self.config
-    }
-
-    /// Checks a plugin file. If files must be approved, this checks a copy that no process can change.
-    pub(crate) fn verify(
-        &self,
-        path: &Path,
-        shipped: &ShippedList,
-    ) -> Result<InspectedPlugin, RejectedPlugin> {
-        if !self.config.requires_approval() {
-            return inspect(path);
-        }
-        let (copy, mut plugin) = open_sealed_copy(path)?;
-        plugin.trust = match (self.trust_level(&copy, &plugin), plugin.content) {
-            (_, Some(hash)) if self.config.sha256.contains(&hash) => TrustLevel::Pinned,
-            (Ok(trust), _) => trust,
-            (Err(_), Some(hash)) if shipped.contains(hash)? => TrustLevel::Shipped,
-            (Err(reason), _) => return Err(RejectedPlugin { path: path.to_owned(), reason }),
-        };
-        if let TrustLevel::Signed { .. } = plugin.trust {
-            // Otherwise, another user could put back an old version with its signature.
-            in_directory_of(path, |directory| directory.open_file(path))?;
-        }
-        Ok(plugin)
-    }
-
-    fn trust_level(&self, copy: &File, plugin: &InspectedPlugin) -> Result<TrustLevel, RejectReason> {
-        let entries = || self.lock.plugins.iter().filter(|entry| entry.name == plugin.manifest.name);
-        if entries().any(|entry| Some(entry.sha256) == plugin.content) {
-            return Ok(TrustLevel::Locked { signed_by: self.lock_signed_by.clone() });
-        }
-        let keys = &self.config.trusted_keys;
-        if let (Some(hash), None, []) = (plugin.content, &self.config.lock, keys.as_slice()) {
-            return Err(RejectReason::NotPinned(hash));
-        }
-        // Signatures never expire. Therefore a signature does not allow an old version of a plugin that the
-        // lock file lists.
-        if keys.is_empty() || entries().next().is_some() {
-            return Err(RejectReason::NotApproved { command: self.lock_command(&plugin.path) });
-        }
-        let read = |on_chunk: &mut dyn FnMut(&[u8])| read_chunks(copy, on_chunk);
-        // An installation can be interrupted after it has replaced the plugin, and before it replaces the signature.
-        let pending = |error| signature::signer(keys, &pending_path(&plugin.path), read).or(Err(error));
-        let signer =
-            signature::signer(keys, &plugin.path, read).or_else(pending).map_err(RejectReason::Unsigned)?;
-        Ok(TrustLevel::Signed { by: signer.to_string() })
-    }
-
-    /// Returns the command that adds a plugin file to the lock file.
-    fn lock_command(&self, file: &Path) -> String {
-        let directory = file.parent().unwrap_or_else(|| Path::new(".")).display();
-        let lock = self.config.lock.as_deref().unwrap_or_else(|| Path::new("plugins.lock"));
-        let command =
-            format!("cluster-host plugins lock --add --plugins {directory} --output {}", lock.display());
-        if self.config.trusted_keys.is_empty() {
-            command
-        } else {
-            format!("{command} && {}", sign_command(lock))
+    let mut selected = Vec::new();
+    let mut missing = Vec::new();
+    for (name, hash) in &wanted {
+        // An installed version sorts after the plugin file with the same content, and it outlasts the next upgrade.
+        match candidates.iter().flatten().rfind(|plugin| plugin.content == Some(*hash)) {
+            Some(plugin) => selected.push(plugin.clone()),
+            None => missing.push((*name).clone()),
         }
     }
+
+    let mut files = Vec::new();
+    for candidate in candidates {
+        match candidate.and_then(|plugin| assign_trust(plugin, pins, &selected, shipped)) {
+            Ok(Some(plugin)) => files.push(PluginFile { path: plugin.path.clone(), result: Ok(plugin) }),
+            Ok(None) => {}
+            Err(rejected) => files.push(PluginFile { path: rejected.path.clone(), result: Err(rejected) }),
+        }
+    }
+    (files, missing)
 }
 
-/// Returns the path whose signature file counts for a plugin too. `plugins install` uses it between two renames.
-#[must_use]
-pub fn pending_path(plugin: &Path) -> PathBuf {
-    let mut path = plugin.as_os_str().to_owned();
-    path.push(".pending");
-    path.into()
+/// Returns the hash of the plugin file that a pin stands for. Unless the pin is that of an installed manifest, they are
+/// the same.
+fn file_hash(pin: ContentHash, paths: &[PathBuf]) -> ContentHash {
+    let mut named = paths.iter().filter(|path| version_hash(path) == Some(pin));
+    named.find_map(|path| read_manifest(path, pin)).map_or(pin, |entry| entry.sha256)
 }
 
-/// Reads a lock file without a signature. Like a plugin file, it must be protected from other users. A
-/// symbolic link is followed first, because Kubernetes mounts files as links.
-fn protected_lock_file(path: &Path) -> Result<LockFile, TrustError> {
-    let rejected = |reason| RejectedPlugin { path: path.to_owned(), reason };
-    let resolved = path.canonicalize().map_err(|error| unreadable(path, error))?;
-    let directory = resolved.parent().unwrap_or_else(|| Path::new("/"));
-    let file = ProtectedDirectory::open(directory).and_then(|directory| directory.open_file(&resolved));
-    let text = LockFile::read(&file.map_err(rejected)?, path)?;
-    Ok(LockFile::parse(&text, path)?)
+fn read_manifest(path: &Path, hash: ContentHash) -> Option<ReleaseFile> {
+    let mut bytes = Vec::new();
+    let file = File::from(open(path, READ_FLAGS, Mode::empty()).ok()?);
+    file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    if ContentHash::of_bytes(&bytes) != hash {
+        return None;
+    }
+    ReleaseFile::from_manifest(&bytes).ok()
 }
 
-/// Reads a signed lock file, and returns the key that signed it. Other users may be able to write to this
-/// file.
-fn signed_lock_file(path: &Path, keys: &[TrustedKey]) -> Result<(LockFile, Option<String>), TrustError> {
-    // With this flag, opening a FIFO does not wait for a writer.
-    let nonblocking = i32::try_from(OFlags::NONBLOCK.bits()).unwrap_or_default();
-    let file = fs::OpenOptions::new().read(true).custom_flags(nonblocking).open(path);
-    let text = LockFile::read(&file.map_err(|error| unreadable(path, error))?, path)?;
-    let read = |on_chunk: &mut dyn FnMut(&[u8])| {
-        on_chunk(text.as_bytes());
-        Ok(())
-    };
-    let signer = signature::signer(keys, path, read)
-        .map_err(|error| TrustError::Unsigned { path: path.to_owned(), error })?;
-    Ok((LockFile::parse(&text, path)?, Some(signer.to_string())))
-}
-
-fn unreadable(path: &Path, error: std::io::Error) -> LockFileError {
-    LockFileError::Unreadable { path: path.to_owned(), error }
+/// Returns a plugin with the reason to trust it, or `None` if a pin asks for another version of it. That is normal
+/// in the middle of an upgrade, so it mustn't raise the alarm for rejected files.
+fn assign_trust(
+    mut plugin: InspectedPlugin,
+    pins: &PluginsConfig,
+    selected: &[InspectedPlugin],
+    shipped: &ShippedList,
+) -> Result<Option<InspectedPlugin>, RejectedPlugin> {
+    if selected.iter().any(|it| it.path == plugin.path) {
+        plugin.trust = TrustLevel::Pinned;
+    } else if let Some(hash) = plugin.content
+        && shipped.contains(hash)?
+    {
+        plugin.trust = TrustLevel::Shipped;
+    } else if selected.iter().any(|it| it.manifest.name == plugin.manifest.name)
+        || pins.contains_key(&plugin.manifest.name)
+        || plugin.manifest.exports.iter().any(|export| pins.contains_key(&export.name))
+    {
+        return Ok(None);
+    } else {
+        return Err(RejectedPlugin {
+            path: plugin.path,
+            reason: RejectReason::NotPinned(plugin.manifest.exports),
+        });
+    }
+    Ok(Some(plugin))
 }
 
 #[cfg(test)]

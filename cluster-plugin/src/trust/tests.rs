@@ -1,4 +1,3 @@
-mod minisign;
 mod replacement;
 
 use std::{
@@ -6,24 +5,20 @@ use std::{
     os::unix::fs::{PermissionsExt as _, symlink},
 };
 
+use cluster_sdk::{ExportKind, abi::handshake::TARGET};
 use rustix::fs::{CWD, FileType, mknodat};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    inspect::{ContentHash, inspect_and_hash},
-    registry::PluginRegistry,
-    scan::PluginFile,
+    registry::{LookupErrorCause, PluginRegistry},
     test_plugin::{self, protected_directory, write},
 };
 
 const FILE: &str = "libplugin_faulty.so";
-const NOT_APPROVED: &str = "DIR/plugins/libplugin_faulty.so: not approved yet: its content is not in the lock file; \
-                            if you trust it, run cluster-host plugins lock --add --plugins DIR/plugins --output \
-                            DIR/plugins.lock";
 
-/// A directory with a lock file, and with one plugin file in `plugins/`.
+/// A directory with one plugin file in `plugins/`.
 struct Fixture(TempDir);
 
 impl Fixture {
@@ -47,41 +42,41 @@ impl Fixture {
     fn install(&self, mark: &str) -> ContentHash {
         write(&self.path("new"), &plugin(mark));
         fs::rename(self.path("new"), self.file()).unwrap();
-        inspect_and_hash(&self.file()).unwrap().content.unwrap()
+        ContentHash::of_bytes(&plugin(mark))
     }
 
-    /// Writes a lock file with these contents, the newest first.
-    fn lock(&self, contents: &[ContentHash]) {
-        let mut lock = LockFile::new(&[inspect_and_hash(&self.file()).unwrap()]);
-        let entry = lock.plugins.pop().unwrap();
-        lock.plugins =
-            contents.iter().map(|sha256| LockedPlugin { sha256: *sha256, ..entry.clone() }).collect();
-        write(&self.path("plugins.lock"), lock.render().unwrap().as_bytes());
+    /// Adds a version or a manifest next to the plugin file, as `plugins install` does.
+    fn add_version(&self, bytes: &[u8]) -> ContentHash {
+        let hash = ContentHash::of_bytes(bytes);
+        write(&self.version(hash), bytes);
+        hash
     }
 
-    fn config(&self, lock: Option<&str>, trusted_keys: &[&str]) -> PluginsConfig {
-        let config = json!({ "lock": lock.map(|name| self.path(name)), "trusted_keys": trusted_keys });
-        serde_json::from_value(config).unwrap()
+    fn version(&self, hash: ContentHash) -> PathBuf {
+        self.file().with_added_extension(hash.to_string())
     }
 
-    fn registry(&self, config: &PluginsConfig) -> Result<PluginRegistry, TrustError> {
-        let mut registry = PluginRegistry::scan(&self.path("plugins"));
-        registry.apply_config(config).map(|()| registry)
+    /// Returns the plugins with `[plugins.fixed]` pinned to this hash.
+    fn pinned(&self, hash: ContentHash) -> PluginRegistry {
+        let mut registry =
+            PluginRegistry::scan(&self.path("plugins")).with_shipped_list(&self.path("shipped.sha256"));
+        registry.apply_config(
+            &serde_json::from_value(json!({ "fixed": { "sha256": hash.to_string() } })).unwrap(),
+        );
+        registry
     }
+}
 
-    /// Returns the trust level of the plugin file, or why it is not loaded.
-    fn trust(&self, lock: Option<&str>, trusted_keys: &[&str]) -> String {
-        let text = match self.registry(&self.config(lock, trusted_keys)) {
-            Err(error) => error.to_string(),
-            Ok(registry) => match registry.files() {
-                [PluginFile { result: Ok(plugin), .. }] => plugin.trust.to_string(),
-                [PluginFile { result: Err(rejected), .. }] => rejected.to_string(),
-                files => panic!("{files:?}"),
-            },
-        };
-        assert!(!text.contains('\n'), "{text}");
-        text.replace(self.0.path().to_str().unwrap(), "DIR")
+/// Returns the hash of the plugin with the strategy `fixed`, or why there is none.
+fn selected(registry: &PluginRegistry) -> Result<ContentHash, LookupErrorCause> {
+    match registry.find(ExportKind::Strategy, "fixed").map_err(|error| error.cause)? {
+        crate::Source::File(plugin) => Ok(plugin.content.unwrap()),
+        crate::Source::Builtin(_) => panic!("there is no such built-in strategy"),
     }
+}
+
+fn manifest(target: &str, hash: ContentHash) -> Vec<u8> {
+    format!("targets.{target} = {{ file = 'a.so', sha256 = '{hash}' }}").into()
 }
 
 fn plugin(mark: &str) -> Vec<u8> {
@@ -89,95 +84,105 @@ fn plugin(mark: &str) -> Vec<u8> {
 }
 
 #[test]
-fn without_a_config_files_are_neither_verified_nor_hashed() {
+fn without_a_pin_only_the_plugin_file_counts_and_nothing_is_hashed() {
     let fixture = Fixture::new();
-    assert_eq!(fixture.trust(None, &[]), "unverified");
-    let registry = fixture.registry(&PluginsConfig::default()).unwrap();
-    assert_eq!(registry.files()[0].result.as_ref().unwrap().content, None);
+    fixture.add_version(&plugin("two"));
+
+    let registry = PluginRegistry::scan(&fixture.path("plugins"));
+    let [PluginFile { result: Ok(found), .. }] = registry.files() else { panic!("{registry:?}") };
+    assert_eq!((&found.path, found.content, found.trust), (&fixture.file(), None, TrustLevel::Unverified));
 }
 
 #[test]
-fn loads_only_the_contents_in_the_lock_file() {
+fn a_pin_selects_one_version_and_the_others_raise_no_alarm() {
     let fixture = Fixture::new();
-    write(&fixture.path("plugins.lock"), b"format = 1\n");
-    assert_eq!(fixture.trust(Some("plugins.lock"), &[]), NOT_APPROVED);
-    let (one, two) = (fixture.install("one"), fixture.install("two"));
-    assert_ne!(one, two);
-    fixture.lock(&[two, one]);
-    for mark in ["one", "two"] {
-        fixture.install(mark);
-        assert_eq!(fixture.trust(Some("plugins.lock"), &[]), "locked", "{mark}");
+    let versions = ["one", "two"].map(|mark| fixture.add_version(&plugin(mark)));
+
+    for hash in versions {
+        let of_manifest = fixture.add_version(&manifest(TARGET, hash));
+        for pin in [hash, of_manifest] {
+            let registry = fixture.pinned(pin);
+            assert_eq!(selected(&registry), Ok(hash));
+            assert_eq!(registry.files().len(), 1);
+        }
     }
-    fixture.install("three");
-    assert_eq!(fixture.trust(Some("plugins.lock"), &[]), NOT_APPROVED);
+}
+
+#[test]
+fn the_name_of_a_version_proves_nothing() {
+    let fixture = Fixture::new();
+    let one = fixture.install("one");
+    let two = ContentHash::of_bytes(&plugin("two"));
+
+    for content in [plugin("three"), manifest(TARGET, one)] {
+        write(&fixture.version(two), &content);
+        assert_eq!(selected(&fixture.pinned(two)), Err(LookupErrorCause::NotInstalled));
+    }
+
+    fs::remove_file(fixture.version(two)).unwrap();
+    mknodat(CWD, fixture.version(two), FileType::Fifo, 0o644.into(), 0).unwrap();
+    assert_eq!(selected(&fixture.pinned(two)), Err(LookupErrorCause::NotInstalled));
+}
+
+#[test]
+fn a_release_for_other_platforms_is_not_installed() {
+    let fixture = Fixture::new();
+    let pin = fixture.add_version(&manifest("another-target", fixture.install("one")));
+
+    let registry = fixture.pinned(pin);
+    assert_eq!(registry.missing_pins(), ["fixed"]);
+}
+
+#[test]
+fn a_missing_plugin_may_have_any_name_except_that_of_a_file_without_a_pin() {
+    let fixture = Fixture::new();
+    write(&fixture.path("plugins/other.so"), &test_plugin::with_exports(&plugin("other"), "s:other"));
+    let registry = fixture.pinned(ContentHash::of_bytes(b"the next version"));
+    let error = |name| registry.find(ExportKind::Strategy, name).unwrap_err();
+
+    for name in ["fixed", "breaks", "new_in_the_next_version"] {
+        assert_eq!(error(name).cause, LookupErrorCause::NotInstalled);
+    }
+    assert!(error("other").message.contains("other.so is not loaded: not pinned"));
 }
 
 #[test]
 fn a_hash_replaces_the_rules_for_owner_and_mode() {
     let fixture = Fixture::new();
     let hash = fixture.install("one");
-    fixture.lock(&[hash]);
     fs::set_permissions(fixture.file(), Permissions::from_mode(0o666)).unwrap();
     fs::set_permissions(fixture.path("plugins"), Permissions::from_mode(0o2777)).unwrap();
     fs::rename(fixture.file(), fixture.path("elsewhere")).unwrap();
     symlink(fixture.path("elsewhere"), fixture.file()).unwrap();
-    assert_eq!(fixture.trust(Some("plugins.lock"), &[]), "locked");
-    let pinned = serde_json::from_value(json!({ "sha256": [hash] })).unwrap();
-    assert_eq!(
-        fixture.registry(&pinned).unwrap().verify(&fixture.file()).unwrap().trust.to_string(),
-        "pinned"
-    );
+    assert_eq!(selected(&fixture.pinned(hash)), Ok(hash));
+
     fs::write(fixture.file(), plugin("two")).unwrap();
-    assert!(fixture.registry(&pinned).unwrap().files()[0].result.is_err());
+    assert_eq!(selected(&fixture.pinned(hash)), Err(LookupErrorCause::NotInstalled));
 }
 
 #[test]
-fn a_shipped_plugin_needs_no_approval_if_only_the_owner_can_write_the_list() {
+fn a_shipped_plugin_needs_no_pin_if_only_the_owner_can_write_the_list() {
     let fixture = Fixture::new();
-    fixture.lock(&[fixture.install("before the upgrade")]);
-    let (list, key) =
-        (fixture.path("shipped.sha256"), "RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3");
+    let list = fixture.path("shipped.sha256");
     fs::write(&list, format!("{}  libplugin_faulty.so\n", fixture.install("shipped"))).unwrap();
+
     for (mark, mode, expected) in
         [("shipped", 0o644, true), ("shipped", 0o666, false), ("foreign", 0o644, false)]
     {
         fixture.install(mark);
         fs::set_permissions(&list, Permissions::from_mode(mode)).unwrap();
-        for config in [fixture.config(Some("plugins.lock"), &[]), fixture.config(None, &[key])] {
-            let mut registry = PluginRegistry::scan(&fixture.path("plugins")).with_shipped_list(&list);
-            registry.apply_config(&config).unwrap();
-            assert_eq!(registry.files()[0].result.is_ok(), expected, "{mark} {mode:o}");
-        }
+        let registry = fixture.pinned(ContentHash::of_bytes(b"another plugin"));
+        assert_eq!(registry.sources().count() == 1, expected, "{mark} {mode:o}");
     }
 }
 
 #[test]
-fn the_lock_file_must_be_protected() {
+fn a_shipped_plugin_never_stands_in_for_a_pinned_one_of_the_same_name() {
     let fixture = Fixture::new();
-    fixture.lock(&[fixture.install("one")]);
-    let lock = fixture.path("plugins.lock");
-    fs::set_permissions(&lock, Permissions::from_mode(0o666)).unwrap();
-    assert_eq!(
-        fixture.trust(Some("plugins.lock"), &[]),
-        "the lock file DIR/plugins.lock: world-writable (mode 0666); run chmod go-w DIR/plugins.lock"
-    );
-    fs::set_permissions(&lock, Permissions::from_mode(0o644)).unwrap();
-    symlink(&lock, fixture.path("link.lock")).unwrap();
-    assert_eq!(fixture.trust(Some("link.lock"), &[]), "locked");
-    assert_eq!(
-        fixture.trust(Some("missing.lock"), &[]),
-        "the lock file DIR/missing.lock cannot be read: No such file or directory (os error 2)"
-    );
-    mknodat(CWD, fixture.path("fifo"), FileType::Fifo, 0o644.into(), 0).unwrap();
-    let rejected = fixture.trust(Some("fifo"), &[]);
-    assert!(rejected.starts_with("the lock file DIR/fifo: a FIFO, not a regular file"), "{rejected}");
-}
+    write(&fixture.path("shipped.sha256"), format!("{}  plugin\n", fixture.install("shipped")).as_bytes());
+    let theirs = ContentHash::of_bytes(&plugin("theirs"));
+    assert_eq!(selected(&fixture.pinned(theirs)), Err(LookupErrorCause::NotInstalled));
 
-#[test]
-fn a_registry_has_no_files_if_the_lock_file_cannot_be_used() {
-    let fixture = Fixture::new();
-    let mut registry = fixture.registry(&PluginsConfig::default()).unwrap();
-    assert_eq!(registry.files().len(), 1);
-    registry.apply_config(&fixture.config(Some("missing.lock"), &[])).unwrap_err();
-    assert_eq!(registry.files().len(), 0);
+    fixture.add_version(&plugin("theirs"));
+    assert_eq!(selected(&fixture.pinned(theirs)), Ok(theirs));
 }

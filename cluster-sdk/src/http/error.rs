@@ -195,7 +195,7 @@ impl Failure {
         let cause = causes().last().map(ToString::to_string).unwrap_or_default();
         if is_connect {
             let failure = Self::new(HttpErrorKind::Connect, format!("cannot connect: {cause}"));
-            failure.with_help("check that the server runs, the port, and firewalls")
+            failure.with_help("check that the server runs, the port, firewalls, and any proxy")
         } else {
             Self::new(HttpErrorKind::Interrupted, format!("the response is incomplete or not HTTP: {cause}"))
         }

@@ -78,7 +78,7 @@ async fn incomplete_responses_are_temporary_errors() {
         (
             format!("http://{closed}/"),
             "cannot connect: Connection refused",
-            "check that the server runs, the port, and firewalls",
+            "check that the server runs, the port, firewalls, and any proxy",
         ),
         (silent.url("/"), "no complete response within 300 ms", "check the server, or raise timeout"),
         (slow.url("/"), "no complete response within 300 ms", "check the server, or raise timeout"),

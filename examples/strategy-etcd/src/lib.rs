@@ -14,9 +14,9 @@ use cluster_sdk::{
 };
 
 /// Nodes that meet in etcd. Each has the key `/nodes/CLUSTER/NAME`, which expires.
-#[derive(serde::Deserialize, schemars::JsonSchema)]
+#[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Config {
+pub struct Config {
     /// URL of etcd, such as `http://127.0.0.1:2379`
     url: Url,
     /// Options of the HTTP client, such as `ca_file`, `client_cert` and `client_key`
@@ -24,7 +24,9 @@ struct Config {
     http: HttpClient,
 }
 
-struct Etcd {
+/// A connection to etcd.
+#[derive(Debug)]
+pub struct Etcd {
     http: HttpClient,
     url: Url,
     /// `/nodes/CLUSTER`.

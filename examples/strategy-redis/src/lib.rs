@@ -25,14 +25,16 @@ const LIST: &str = "local reply = {} \
 const PROBE: &str = "redis.call('SET', ARGV[1], '', 'XX') return {}";
 
 /// Nodes that meet in Redis. Each has a key that expires.
-#[derive(serde::Deserialize, schemars::JsonSchema)]
+#[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Config {
+pub struct Config {
     /// Address of the server, as HOST:PORT
     server: String,
 }
 
-struct Redis {
+/// A connection to Redis.
+#[derive(Debug)]
+pub struct Redis {
     stream: BufReader<TcpStream>,
     prefix: String,
 }

@@ -64,6 +64,13 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
 
 #[test]
 #[ignore = "make test-long"]
+fn follows_the_rules_for_registries() {
+    let server = Postgres::start();
+    cluster_sdk::testing::check_registry::<Strategy>(json!({ "url": server.url() })).unwrap();
+}
+
+#[test]
+#[ignore = "make test-long"]
 fn notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });

@@ -69,6 +69,28 @@ fn our_connectors_and_the_example_in_c_conform() {
 }
 
 #[test]
+fn a_strategy_that_is_always_degraded_gets_a_warning() {
+    let plugins = Plugins::with(&[]);
+    let file = c_plugin::build(&plugins, &[]);
+
+    let (code, out) = test(&file, &["--config", "{ file = '/does/not/exist' }"]);
+    assert!(code == Some(0) && out.contains("WARN  machines: health: it never worked"), "{out}");
+    assert!(!test(&file, &["--config", "{ file = '/dev/null' }"]).1.contains("WARN"));
+}
+
+/// jemalloc reserves its thread-local storage in this way.
+#[test]
+fn too_much_static_thread_local_storage_is_not_blamed_on_a_library() {
+    let plugins = Plugins::with(&[]);
+    let storage = "__attribute__((tls_model(\"initial-exec\"))) _Thread_local char cache[65536];";
+    let used = format!("{storage}\nchar *of_thread(void) {{ return cache; }}\ntypedef struct {{");
+    let file = c_plugin::build(&plugins, &[("typedef struct {", &used)]);
+
+    let (code, out) = test(&file, &[]);
+    assert!(code == Some(1) && out.contains("jemalloc") && !out.contains("install the libraries"), "{out}");
+}
+
+#[test]
 fn a_wrong_description_or_validation_fails() {
     assert_fails(("&TABLE}", "0 ? &TABLE : NULL}"), "file: ");
     assert_fails(("\"s:machines\"", "\"s:machines s:more\""), "description: the strategy");

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     harness::{
         c_plugin::{self, compile},
-        host::{Host, Launch, Plugins, cluster_host, copy, outcome},
+        host::{EPMD, Host, Launch, Plugins, cluster_host, copy, list_shipped, outcome},
     },
     plugins::conformance::assert_conforms,
 };
@@ -85,6 +85,88 @@ fn the_json_of_a_c_plugin_keeps_its_keys() {
     assert_eq!(refused.2, "cluster-host: config: x: is too much\n");
 }
 
+#[test]
+fn a_connector_in_c_connects_reports_the_local_node_and_diagnoses() {
+    let plugins = Plugins::with(&[EPMD]);
+    let frozen = Path::new(ROOT).join("tests/frozen");
+    let file = plugins.path().join("libwire.so");
+    compile(&frozen.join("connector.c"), &frozen, &file);
+    assert_conforms(&file, &[]);
+
+    for isolation in ["process", "in-process"] {
+        let strategy = "strategy = 'epmd'\nconfig.hosts = ['a@h', 'refused@h']";
+        let host = start(&plugins, &format!("{strategy}\nconnect.wire = {{ isolation = '{isolation}' }}"));
+        host.wait("the connections", |view| view.up() == ["a@h", "me@h"].into());
+        host.wait_for("the failure", || {
+            member(&host, "refused@h").to_string().contains("no wire").then_some(())
+        });
+        assert_eq!(member(&host, "me@h")["incarnation"], 5);
+
+        let (_, report, _) = outcome(&host.cli("doctor --node refused@h"));
+        assert!(report.contains("it is cut") && report.contains("solder it"), "{report}");
+        assert!(host.terminate().success(), "{}", host.log());
+    }
+}
+
+#[test]
+fn a_connector_keeps_running_until_its_pinned_version_is_installed() {
+    list_shipped();
+    let plugins = Plugins::with(&[EPMD]);
+    let frozen = Path::new(ROOT).join("tests/frozen");
+    compile(&frozen.join("connector.c"), &frozen, &plugins.path().join("libwire.so"));
+    let host = start(&plugins, "strategy = 'epmd'\nconfig.hosts = ['a@h']\nconnect = 'wire'");
+    host.wait_up(&["a@h", "me@h"]);
+
+    let config = fs::read_to_string(host.config_file()).unwrap();
+    test_support::write_file(
+        &host.config_file(),
+        &format!("{config}[plugins.wire]\nsha256 = '{}'", "0".repeat(64)),
+    );
+    let (code, out, errors) = outcome(&host.cli("reload"));
+    assert!(code == Some(0) && format!("{out}{errors}").contains("is not installed"), "{out}{errors}");
+
+    host.wait_up(&["a@h", "me@h"]);
+    assert_eq!(host.view().count("node_down"), 0);
+}
+
+#[test]
+#[ignore = "needs c++"]
+fn the_header_works_in_cpp() {
+    let plugins = Plugins::with(&[]);
+    let source = plugins.path().join("plugin.cpp");
+    let file = plugins.path().join("libcpp.so");
+    let code = r#"
+        #include "libcluster_plugin.h"
+        static uint32_t describe(libcluster_sink sink) {
+            sink.write(sink.ctx, libcluster_text(R"([{"kind":"strategy","name":"plus","description":"In C++."}])"));
+            return LIBCLUSTER_OK;
+        }
+        static uint32_t validate(uint32_t, libcluster_bytes, libcluster_bytes, libcluster_bytes, libcluster_sink) { return 1; }
+        static uint32_t start(const libcluster_start *, const void **, libcluster_sink) { return 1; }
+        static void stop(const void *, uint32_t, uint64_t) {}
+        static uint32_t destroy(const void *) { return 0; }
+        static const libcluster_table table = {
+            LIBCLUSTER_DEFAULTS, .describe = describe, .validate = validate, .start = start, .stop = stop, .destroy = destroy};
+        LIBCLUSTER_EXPORT const libcluster_entry libcluster_plugin_v2__plus = {
+            LIBCLUSTER_HANDSHAKE("plus", "1.0.0", "s:plus"), &table};"#;
+    fs::write(&source, code).unwrap();
+
+    let mut compiler = Command::new("c++");
+    compiler.args(["-std=c++20", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-I"]);
+    let compiled = compiler
+        .arg(format!("{ROOT}/cluster-sdk/include"))
+        .arg(&source)
+        .arg("-o")
+        .arg(&file)
+        .output()
+        .unwrap();
+    assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
+
+    let (_, out, errors) =
+        outcome(&cluster_host(&["strategies", "plus", "--plugins", plugins.path().to_str().unwrap()]));
+    assert!(out.contains("In C++."), "{out}{errors}");
+}
+
 /// Development builds called several layouts 1.0.
 #[test]
 fn a_plugin_from_before_the_freeze_is_refused() {
@@ -99,10 +181,10 @@ fn a_plugin_from_before_the_freeze_is_refused() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_rust_plugin_from_the_commit_of_the_freeze_works() {
+fn a_rust_plugin_with_the_frozen_sdk_works() {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("frozen");
     fs::create_dir_all(&directory).unwrap();
-    let script = r#"commit=$(scripts/frozen-commit.sh) && git archive "$commit" | tar --extract --directory "$0" &&
+    let script = r#"tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$0" &&
         cd "$0" && cargo build --locked --quiet --package plugin-faulty --lib --target-dir target"#;
     let built = Command::new("sh").args(["-c", script]).arg(&directory).current_dir(ROOT).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));

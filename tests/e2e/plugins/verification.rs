@@ -1,5 +1,4 @@
-//! `[plugins]`: a lock file and signatures decide which plugin files are loaded. Each error suggests the
-//! command that fixes it.
+//! `[plugins.NAME]` and the permissions decide which plugin files are loaded. Each error suggests its fix.
 
 use std::{
     fs::{self, Permissions},
@@ -8,20 +7,22 @@ use std::{
     process::Command,
 };
 
-use serde_json::Value;
+use cluster_plugin::ContentHash;
 use tempfile::TempDir;
 
 use crate::harness::{
-    host::{FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome, private_directory},
+    c_plugin,
+    host::{
+        EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, list_shipped, outcome,
+        private_directory,
+    },
     lan::Lan,
 };
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const ALICE: &str = "alice@127.0.0.1";
 const BOB: &str = "bob@127.0.0.1";
 
-/// A configuration, its plugin directory, and a directory for other files such as the lock file.
+/// A configuration, its plugin directory, and a directory for other files.
 struct Fixture {
     scratch: TempDir,
     plugins: Plugins,
@@ -41,9 +42,9 @@ impl Fixture {
     }
 
     /// Writes a configuration with a topology that uses the plugin `FAULTY`.
-    fn configure(&self, plugins: &str, options: &str) {
+    fn configure(&self, pins: &str) {
         let text = format!(
-            "[plugins]\n{plugins}\n[topologies.t]\nstrategy = \"fixed\"\nconnect = \"none\"\nconfig = {{ nodes = []{options} }}\n"
+            "{pins}\n[topologies.t]\nstrategy = \"fixed\"\nconnect = \"none\"\nconfig = {{ nodes = [] }}\n"
         );
         fs::write(self.path("host.toml"), text).unwrap();
     }
@@ -63,19 +64,6 @@ impl Fixture {
         )
     }
 
-    fn lock(&self, options: &[&str]) -> (Option<i32>, String) {
-        self.run(&[&["plugins", "lock"], options].concat())
-    }
-
-    /// Returns the rows of `plugins --json` that have a file.
-    fn listed(&self) -> Vec<Value> {
-        let (code, out) = self.run(&["plugins", "--json"]);
-        assert_eq!(code, Some(0), "{out}");
-        let listing: Value = serde_json::from_str(&out).unwrap();
-        let rows = listing["plugins"].as_array().unwrap();
-        rows.iter().filter(|row| !row["file"].is_null()).cloned().collect()
-    }
-
     /// Runs the command that an error suggests after "run ".
     #[track_caller]
     fn run_suggested_fix(&self, error: &str) {
@@ -89,15 +77,6 @@ impl Fixture {
         let output =
             Command::new("sh").args(["-ec", &command]).env("PATH", path).env("HOME", home).output().unwrap();
         assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// Locks the plugins, and starts a daemon with a topology `lan` that uses `GOSSIP`.
-    fn start_locked(&self, lan: &Lan) -> Host {
-        let lock = self.path("plugins.lock");
-        let config = lan.config(ALICE, &format!("[plugins]\nlock = \"{}\"", lock.display()));
-        fs::write(self.path("host.toml"), &config).unwrap();
-        assert_eq!(self.lock(&[]).0, Some(0));
-        Host::start(Launch { config, plugins: self.plugins.path().to_owned(), ..Launch::default() })
     }
 
     /// Checks that `check` and `run` fail for this reason, and returns the output of `check`.
@@ -136,21 +115,16 @@ fn version_field() -> usize {
     std::mem::offset_of!(Handshake, version) - std::mem::offset_of!(Handshake, plugin)
 }
 
-/// If a plugin file or the lock file is refused, the error suggests a command, and after this command the
-/// file is accepted.
+fn pin(name: &str, file: &Path) -> String {
+    format!("[plugins.{name}]\nsha256 = '{}'", ContentHash::of_bytes(&fs::read(file).unwrap()))
+}
+
 #[test]
 fn suggested_commands_fix_refused_files() {
     let fixture = Fixture::with(&[FAULTY]);
     let file = fixture.file(FAULTY);
-    fixture.configure("lock = \"plugins.lock\"", "");
-    fs::write(fixture.path("plugins.lock"), "format = 1\n").unwrap();
-    fs::set_permissions(fixture.path("plugins.lock"), Permissions::from_mode(0o644)).unwrap();
-    fixture.run_suggested_fix(
-        &fixture.check_refused(": not approved yet: its content is not in the lock file; if you trust it, "),
-    );
-    fixture.check_good();
+    fixture.configure("");
 
-    fixture.configure("", "");
     fs::set_permissions(&file, Permissions::from_mode(0o664)).unwrap();
     fixture.run_suggested_fix(&fixture.check_refused(": group-writable (mode 0664); "));
     fixture.check_good();
@@ -159,164 +133,64 @@ fn suggested_commands_fix_refused_files() {
     symlink(fixture.path("real.so"), &file).unwrap();
     fixture.run_suggested_fix(&fixture.check_refused(": a symbolic link to DIR/real.so; "));
     fixture.check_good();
-
-    fixture.configure("lock = \"plugins.lock\"", "");
-    let mut bytes = fs::read(&file).unwrap();
-    bytes.push(0);
-    fs::write(&file, bytes).unwrap();
-    fixture.run_suggested_fix(
-        &fixture.check_refused(": not approved yet: its content is not in the lock file; "),
-    );
-    fixture.check_good();
-
-    fs::set_permissions(fixture.path("plugins.lock"), Permissions::from_mode(0o666)).unwrap();
-    fixture.run_suggested_fix(
-        &fixture.check_refused("host.toml:2: plugins.lock: the lock file DIR/plugins.lock: world-writable "),
-    );
-    fixture.check_good();
 }
 
-/// The lock file has all plugins of the directory, and is always the same for the same files. It is written
-/// only if all of them can be loaded. With `--add`, earlier entries stay.
 #[test]
-fn plugins_lock_writes_the_lock_file() {
-    let fixture = Fixture::with(&[GOSSIP, FAULTY]);
-    fixture.configure("lock = \"plugins.lock\"", "");
-    // The configuration names a lock file that does not exist yet.
-    let (code, out) = fixture.lock(&[]);
-    assert_eq!(code, Some(0), "{out}");
-    let lines: Vec<&str> = out.lines().collect();
-    assert!(
-        lines[0].starts_with(&format!("plugin-faulty {VERSION} "))
-            && lines[1].starts_with(&format!("strategy-gossip {VERSION} ")),
-        "{out}"
-    );
-    assert_eq!(lines[2..], ["DIR/plugins.lock is written"]);
-    let first = fs::read_to_string(fixture.path("plugins.lock")).unwrap();
-    assert_eq!(fixture.lock(&[]).1.lines().last(), Some("DIR/plugins.lock is up to date"));
-    assert_eq!(fixture.lock(&["--add"]).1.lines().last(), Some("DIR/plugins.lock is up to date"));
-    let parsed: toml::Table = first.parse().unwrap();
-    let gossip = &parsed["plugin"][1];
-    assert_eq!(
-        gossip["exports"].as_array().unwrap(),
-        &["strategy gossip".into(), "strategy authenticated_gossip".into()]
-    );
-    assert!(gossip["glibc"].as_str().unwrap().starts_with("2."), "{gossip}");
-    assert!(gossip["target"].as_str().unwrap().contains("linux"), "{gossip}");
-    fixture.check_good();
-    let rows = fixture.listed();
-    assert!(rows.iter().all(|row| row["trust"] == "locked"), "{rows:?}");
-    assert_eq!(rows[1]["sha256"], gossip["sha256"].as_str().unwrap());
-    let (_, text) = fixture.run(&["plugins"]);
-    assert!(
-        text.ends_with(&format!(
-            "PLUGINS/{GOSSIP}: strategy-gossip {VERSION}: strategies gossip, authenticated_gossip; locked\n"
-        )),
-        "{text}"
-    );
-
-    replace(&fixture.file(GOSSIP), "99.99.99");
-    fs::write(fixture.path("plugins.lock.minisig"), "of before").unwrap();
-    let (_, out) = fixture.lock(&["--add"]);
-    let lines: Vec<&str> = out.lines().collect();
-    assert!(lines[1].starts_with("strategy-gossip 99.99.99 ") && !lines[1].ends_with(", of before"), "{out}");
-    assert!(
-        lines[2].starts_with(&format!("strategy-gossip {VERSION} ")) && lines[2].ends_with(", of before"),
-        "{out}"
-    );
-    assert_eq!(lines[4], "the lock file needs a new signature; run minisign -S -m DIR/plugins.lock");
-    for version in ["99.99.99", VERSION] {
-        replace(&fixture.file(GOSSIP), version);
-        assert_eq!(fixture.listed()[1]["trust"], "locked", "{version}");
-    }
-    assert_eq!(fixture.lock(&[]).0, Some(0));
-    assert_eq!(fs::read_to_string(fixture.path("plugins.lock")).unwrap(), first);
-
-    fs::write(fixture.file("text.so"), "text").unwrap();
-    let (code, out) = fixture.lock(&[]);
-    assert_eq!(code, Some(1), "{out}");
-    assert!(out.contains("PLUGINS/text.so: not a shared library"), "{out}");
-    for file in [GOSSIP, FAULTY, "text.so"] {
-        fs::remove_file(fixture.file(file)).unwrap();
-    }
-    assert_eq!(fixture.lock(&[]), (Some(1), "cluster-host: there is no plugin file in PLUGINS\n".to_owned()));
-    assert_eq!(
-        fs::read_to_string(fixture.path("plugins.lock")).unwrap(),
-        first,
-        "the lock file must not change"
-    );
-}
-
-/// With a configuration, `plugins inspect` also prints whether the plugin is trusted or why it is rejected.
-#[test]
-fn plugins_inspect_describes_a_plugin_file() {
+fn once_anything_is_pinned_a_file_needs_the_table_that_inspect_prints() {
     let fixture = Fixture::with(&[FAULTY]);
-    let file = fixture.file(FAULTY);
-    let inspect = |config: bool| {
-        let config_file = fixture.path("host.toml");
-        let options = if config { vec!["--config", config_file.to_str().unwrap()] } else { vec![] };
-        outcome(&cluster_host(
-            &[&["plugins", "inspect", file.to_str().unwrap()], options.as_slice()].concat(),
-        ))
-    };
-    let (code, out, errors) = inspect(false);
+    let other = pin("machines", &c_plugin::build(&fixture.plugins, &[]));
+    fixture.configure(&other);
+    fixture.check_refused(": not pinned: ");
+
+    let (code, out, errors) =
+        outcome(&cluster_host(&["plugins", "inspect", fixture.file(FAULTY).to_str().unwrap()]));
     assert_eq!((code, errors.as_str()), (Some(0), ""));
-    let fields: Vec<&str> = out.lines().map(|line| line.split(' ').next().unwrap()).collect();
-    assert_eq!(fields, ["plugin", "exports", "target", "glibc", "needs", "built", "sha256"], "{out}");
-    let lock = fixture.path("plugins.lock");
-    fs::write(&lock, "format = 1\n").unwrap();
-    fs::set_permissions(&lock, Permissions::from_mode(0o644)).unwrap();
-    fixture.configure("lock = \"plugins.lock\"", "");
-    let (code, out, _) = inspect(true);
-    assert_eq!(code, Some(1));
-    assert!(out.lines().last().unwrap().starts_with("rejected  not approved yet: "), "{out}");
-    fixture.configure("", "");
-    assert!(inspect(true).1.ends_with("\ntrust     unverified\n"));
-    fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
-    let (code, out, _) = inspect(true);
-    assert!(code == Some(1) && out.contains("world-writable"), "{out}");
+    let (details, table) = out.split_once("\n\n").unwrap();
+    let fields: Vec<&str> = details.lines().map(|line| line.split(' ').next().unwrap()).collect();
+    assert_eq!(fields, ["plugin", "exports", "target", "glibc", "needs", "built"], "{out}");
+
+    fixture.configure(&format!("{other}\n{table}"));
+    fixture.check_good();
+    assert_eq!(fixture.run(&["plugins"]).1.matches("; pinned\n").count(), 2);
 }
 
-/// After an upgrade of the plugin file, but not of the lock file, the running daemon keeps the old version
-/// and logs the command that approves the new one. That command makes the daemon use it, and no node is
-/// disconnected.
+/// The strategy sends heartbeats, so its members would time out if the daemon expected more of them.
 #[test]
-fn a_running_daemon_waits_for_the_lock() {
-    let fixture = Fixture::with(&[GOSSIP]);
+fn a_pin_that_arrives_before_its_plugin_degrades_only_its_topology_and_keeps_the_members() {
+    list_shipped();
     let lan = Lan::with(Plugins::with(&[GOSSIP]));
-    let alice = fixture.start_locked(&lan);
-    let bob = lan.start(BOB, "");
-    alice.wait_up(&[ALICE, BOB]);
-    let logs = |text: &str| alice.wait_for(text, || alice.log().contains(text).then_some(()));
-    replace(&fixture.file(GOSSIP), "9.9.9");
-    logs("the current configuration stays in use");
-    logs("not approved yet");
-    let log = alice.log();
-    fixture.run_suggested_fix(log.lines().find(|line| line.contains("not approved yet")).unwrap());
-    logs("restarted lan");
-    bob.wait_up(&[ALICE, BOB]);
-    for host in [&alice, &bob] {
-        let view = host.view();
-        assert_eq!((view.count("node_down"), view.count("node_left")), (0, 0), "{view}");
-        host.check_members_match_events();
-    }
-}
+    let plugins = Plugins::with(&[GOSSIP, EPMD]);
+    let next = Plugins::with(&[GOSSIP]);
+    replace(&next.path().join(GOSSIP), "9.9.9");
 
-/// Without approval, the daemon does not start with a new plugin file. It prints the command that approves
-/// the file.
-#[test]
-fn a_restarted_daemon_needs_the_lock() {
-    let fixture = Fixture::with(&[GOSSIP]);
-    let mut alice = fixture.start_locked(&Lan::new());
-    alice.wait_up(&[ALICE]);
-    alice.terminate();
-    replace(&fixture.file(GOSSIP), "9.9.9");
-    fixture.run_suggested_fix(
-        &fixture.check_refused(": not approved yet: its content is not in the lock file; "),
+    let list = "[topologies.list]\nstrategy = 'epmd'\nconnect = 'none'\nconfig.hosts = ['listed@127.0.0.1']";
+    let config = lan.config(ALICE, list);
+    let mut alice =
+        Host::start(Launch { config: config.clone(), plugins: plugins.path().into(), ..Launch::default() });
+    let _bob = lan.start(BOB, "");
+    alice.wait_up(&[ALICE, BOB, "listed@127.0.0.1"]);
+
+    test_support::write_file(
+        &alice.config_file(),
+        &format!("{config}\n{}", pin("gossip", &next.path().join(GOSSIP))),
     );
-    alice.restart();
-    alice.wait_up(&[ALICE]);
-    assert_eq!(fixture.listed()[0]["version"], "9.9.9");
+    for is_restarted in [false, true] {
+        if is_restarted {
+            alice.kill();
+            alice.restart_with_state();
+        }
+        alice.wait_health("lan", "degraded", &["is not installed", "cluster-host plugins install"]);
+        alice.wait_topology("lan", "another attempt", |topology| topology["restarts"].as_u64() > Some(0));
+        alice.wait_health("list", "running", &[]);
+        alice.wait_up(&[ALICE, BOB, "listed@127.0.0.1"]);
+        assert_eq!(alice.view().count("node_down") + alice.view().count("node_left"), 0);
+    }
+
+    fs::rename(next.path().join(GOSSIP), plugins.path().join("deployed.so")).unwrap();
+    alice.wait_topology("lan", "the new version", |it| {
+        it["plugin_version"] == "9.9.9" && it["health"] == "running"
+    });
+    alice.check_members_match_events();
 }
 
 mod lab {
@@ -328,8 +202,7 @@ mod lab {
     #[ignore = "needs namespaces, root"]
     fn as_root_loads_plugins_if_memory_files_are_not_executable() {
         let fixture = Fixture::with(&[FAULTY]);
-        fixture.configure("lock = \"plugins.lock\"", "");
-        fixture.lock(&[]);
+        fixture.configure(&pin("fixed", &fixture.file(FAULTY)));
         let command = format!(
             "echo 2 >/proc/sys/vm/memfd_noexec; grep -x 2 /proc/sys/vm/memfd_noexec; exec '{}' check --config '{}' --plugins '{}'",
             env!("CARGO_BIN_EXE_cluster-host"),
@@ -340,50 +213,5 @@ mod lab {
             ["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", &command];
         let (code, out, errors) = outcome(&Command::new("unshare").args(namespaces).output().unwrap());
         assert_eq!((code, out.as_str()), (Some(0), "2\nok: 1 topology, strategies: fixed\n"), "{errors}");
-    }
-}
-
-/// A signed lock file for many machines. Their configuration has the public key.
-mod minisign {
-    use super::*;
-
-    fn minisign(fixture: &Fixture, arguments: &[&str]) {
-        let output = Command::new("minisign").args(arguments).env("HOME", fixture.path("home")).output();
-        let output =
-            output.unwrap_or_else(|error| panic!("minisign (package minisign) cannot be run: {error}"));
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// With `trusted_keys`, the lock file or each plugin needs a valid signature.
-    #[test]
-    #[ignore = "needs minisign"]
-    fn requires_a_signed_lock_file_or_signed_plugins() {
-        let fixture = Fixture::with(&[FAULTY]);
-        fs::create_dir_all(fixture.path("home/.minisign")).unwrap();
-        let public = fixture.path("public");
-        minisign(&fixture, &["-G", "-W", "-p", public.to_str().unwrap()]);
-        let public = fs::read_to_string(public).unwrap();
-        let key = public.lines().nth(1).unwrap();
-        fixture.configure(&format!("lock = \"plugins.lock\"\ntrusted_keys = [\"{key}\"]"), "");
-        fixture.lock(&[]);
-        fixture.run_suggested_fix(
-            &fixture.check_refused("plugins.lock: the lock file DIR/plugins.lock: not signed: there is no "),
-        );
-        fixture.check_good();
-        let row = &fixture.listed()[0];
-        assert_eq!((&row["trust"], &row["signed_by"]), (&"locked".into(), &key.into()), "{row}");
-
-        let mut text = fs::read_to_string(fixture.path("plugins.lock")).unwrap();
-        text.push('\n');
-        fs::write(fixture.path("plugins.lock"), text).unwrap();
-        fixture.run_suggested_fix(&fixture.check_refused("changed after it was signed; "));
-        fixture.check_good();
-
-        // A signed plugin needs no lock file.
-        fixture.configure(&format!("trusted_keys = [\"{key}\"]"), "");
-        let error = fixture.check_refused(": not signed: there is no PLUGINS/libplugin_faulty.so.minisig; ");
-        fixture.run_suggested_fix(&error);
-        fixture.check_good();
-        assert_eq!(fixture.listed()[0]["trust"], "signed");
     }
 }

@@ -69,6 +69,14 @@ impl Store for Etcd {
     }
 }
 
+#[test]
+#[ignore = "make test-real"]
+fn follows_the_rules_for_registries() {
+    let etcd = Etcd::start();
+    cluster_sdk::testing::check_registry::<plugin_etcd::Etcd>(serde_json::json!({ "url": etcd.url }))
+        .unwrap();
+}
+
 /// Without the watch, the observer would read the list about every 3 s, and need 15 s for five changes.
 #[test]
 #[ignore = "make test-real"]

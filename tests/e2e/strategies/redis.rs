@@ -72,6 +72,14 @@ impl Store for Redis {
     }
 }
 
+#[test]
+#[ignore = "make test-long"]
+fn follows_the_rules_for_registries() {
+    let redis = Redis::start();
+    let config = serde_json::json!({ "server": format!("127.0.0.1:{}", redis.port) });
+    cluster_sdk::testing::check_registry::<plugin_redis::Redis>(config).unwrap();
+}
+
 /// The entries are lost each time.
 #[test]
 #[ignore = "make test-long"]

@@ -174,12 +174,8 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
             "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`",
         ),
         (
-            "[plugins]\nlok = 'x'",
-            "3: plugins.lok: unknown key; did you mean `lock`? possible: `lock`, `sha256`, `trusted_keys`",
-        ),
-        (
-            "[plugins]\nlock = 'x'",
-            "3: plugins.lock: the lock file DIR/x cannot be read: No such file or directory (os error 2)",
+            "[plugins.desks]\nsha256 = 'x'",
+            "3: plugins.desks.sha256: \"x\" is not a SHA-256 hash: write its 64 hexadecimal digits",
         ),
     ] {
         let (code, out) =

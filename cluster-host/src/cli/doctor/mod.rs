@@ -33,7 +33,7 @@ use super::{
     daemon_files::Files,
     logging::{self, LogFormat, LogLevel},
     output::{Cell, Colour, Table, plain},
-    plugins::{self, DirectoryArgs},
+    plugins::{self, DaemonArgs, DirectoryArgs},
     print_error,
 };
 
@@ -118,7 +118,8 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (api, instance, credentials) = args.api.parts();
     let files = if args.config.is_some() {
-        Files { config: args.config, plugins: Vec::new() }
+        let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone() };
+        Files { plugins: daemon.directories(args.config.as_deref())?, config: args.config }
     } else {
         let client = if args.without_daemon {
             None

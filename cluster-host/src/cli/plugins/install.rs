@@ -1,39 +1,45 @@
-//! `cluster-host plugins install`, `rollback` and `remove`. None of them runs a plugin.
+//! `cluster-host plugins install`, `rollback` and `remove`.
 
-use std::{collections::BTreeMap, io::Write, process::ExitCode};
+use std::{io::Write, path::PathBuf, process::ExitCode};
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use cluster_plugin::{ContentHash, PLUGIN_BYTES_MAX, SIGNATURE_BYTES_MAX, TrustedKey};
-use cluster_sdk::abi::handshake::TARGET;
-use serde::Deserialize;
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::builder::NonEmptyStringValueParser;
+use cluster_plugin::{ContentHash, PLUGIN_BYTES_MAX, ReleaseFile};
+use cluster_sdk::Secret;
+use minisign_verify::{PublicKey, Signature};
 
 use super::{
+    daemons::DaemonArgs,
     download::Location,
-    scope::ScopeArgs,
+    pin_table,
     store::{Package, PluginStore, is_plain_name},
+    summary,
 };
 use crate::cli::{Exit, print_error};
 
 pub(super) const EXAMPLES: &str = "\
-A running daemon notices the new file. After an interruption, the directory has the old or the new version.
+The command first validates the config file of each daemon on this machine with the new version, and changes nothing if
+one of them would be refused. A running daemon notices the new file.
 
 Examples:
+  cluster-host plugins install                     # everything that [plugins.NAME] pins
   cluster-host plugins install https://example.com/v1.2.0/strategy-desks.toml --sha256 HASH
   cluster-host plugins install https://example.com/v1.2.0/strategy-desks.toml --key RWQf6LRCGA9i…
   cluster-host plugins install target/debug/libstrategy_desks.so";
 
-const MANIFEST_BYTES_MAX: usize = 64 * 1024;
+/// A signature has four lines, two of which are comments of any length.
+const SIGNATURE_BYTES_MAX: u64 = 16 * 1024;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct InstallArgs {
-    /// Path or URL of a plugin, or of the manifest of a release
-    source: Location,
+    /// Path or URL of a plugin, or of a release's manifest [default: the plugins that the config file pins]
+    source: Option<Location>,
     /// SHA-256 of SOURCE, from its author
-    #[arg(long, value_name = "HASH")]
+    #[arg(long, value_name = "HASH", requires = "source")]
     sha256: Option<ContentHash>,
-    /// Public minisign key of the author, which must have made SOURCE.minisig
-    #[arg(long)]
-    key: Option<TrustedKey>,
+    /// The author's public minisign key, which must have made SOURCE.minisig
+    #[arg(long, requires = "source", value_parser = PublicKey::from_base64)]
+    key: Option<PublicKey>,
     #[command(flatten)]
     scope: ScopeArgs,
 }
@@ -41,45 +47,49 @@ pub(super) struct InstallArgs {
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct NameArgs {
     /// Name of the plugin or of its file, as 'cluster-host plugins list' prints it
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
     #[command(flatten)]
     scope: ScopeArgs,
 }
 
-/// Files of a release, by target triple. Later versions may add keys.
-#[derive(Debug, Deserialize)]
-struct ReleaseManifest {
-    targets: BTreeMap<String, ReleaseFile>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ReleaseFile {
-    /// Name of a file next to the manifest.
-    file: String,
-    sha256: ContentHash,
+#[derive(Debug, Clone, clap::Args)]
+struct ScopeArgs {
+    #[command(flatten)]
+    daemon: DaemonArgs,
+    /// Config file to use in place of the daemon's, such as the one with the options for a new version
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
 }
 
 pub(super) fn install(args: &InstallArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.scope, out, async |store| store.install(&args.fetch(store.has_trusted_keys()).await?))
+    change(&args.scope, out, |store| match &args.source {
+        Some(source) => install_source(store, source, args),
+        None => install_pinned(store),
+    })
 }
 
 pub(super) fn rollback(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.scope, out, async |store| store.rollback(&args.name))
+    change(&args.scope, out, |store| store.rollback(&args.name))
 }
 
 pub(super) fn remove(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    change(&args.scope, out, async |store| store.remove(&args.name))
+    change(&args.scope, out, |store| store.remove(&args.name))
 }
 
-/// Runs an operation, and prints its result.
+/// Prepares a change, makes it unless a daemon would suffer, and prints its description.
 fn change(
     args: &ScopeArgs,
     out: &mut dyn Write,
-    operation: impl AsyncFnOnce(&PluginStore) -> Result<String>,
+    prepare: impl FnOnce(&mut PluginStore) -> Result<String>,
 ) -> Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    match runtime.block_on(async { operation(&PluginStore::open(args).await?).await }) {
-        Ok(summary) => writeln!(out, "{summary}")?,
+    let changed = PluginStore::open(&args.daemon, args.config.as_deref()).and_then(|mut store| {
+        let description = prepare(&mut store)?;
+        store.commit()?;
+        Ok(description)
+    });
+    match changed {
+        Ok(description) => writeln!(out, "{description}")?,
         Err(error) => {
             print_error(&format_args!("{error:#}"));
             return Ok(Exit::Negative.into());
@@ -88,64 +98,104 @@ fn change(
     Ok(Exit::Success.into())
 }
 
-impl InstallArgs {
-    /// Returns the verified plugin for this machine.
-    async fn fetch(&self, needs_signature: bool) -> Result<Package> {
-        let mut location = self.source.clone();
-        if matches!(location, Location::Url(_)) && self.sha256.is_none() && self.key.is_none() {
-            bail!("{location} cannot be verified; pass --sha256 or --key, which you get from its author");
+fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs) -> Result<String> {
+    let url = matches!(source, Location::Url(_)).then(|| source.to_string());
+    ensure!(
+        url.is_none() || args.sha256.is_some() || args.key.is_some(),
+        "{source} cannot be verified; pass --sha256 or --key, which you get from its author"
+    );
+
+    let package = fetch(source, args.sha256, args.key.as_ref(), None)?;
+    let plugin = store.add_version(&package)?;
+
+    // Where a pin selects the version, the plugin's own file stays as it is for the daemons without pins.
+    let is_pinned =
+        plugin.manifest.exports.iter().any(|export| store.config.plugins.contains_key(&export.name));
+    let description = if is_pinned {
+        format!("installed {}", summary(&plugin.manifest))
+    } else {
+        store.activate(&plugin, &package.bytes)?
+    };
+
+    let pin = ContentHash::of_bytes(package.manifest.as_ref().unwrap_or(&package.bytes));
+    Ok(format!(
+        "{description}\nthis table in the config file pins this version:\n\n{}",
+        pin_table(&plugin.manifest, url, pin)
+    ))
+}
+
+/// Adds the pinned versions that are missing. It replaces no plugin file, because a daemon without pins may use that.
+fn install_pinned(store: &mut PluginStore) -> Result<String> {
+    let pins = store.config.plugins.clone();
+    ensure!(
+        !pins.is_empty(),
+        "no plugin is pinned; name a plugin's path or URL, or pass --config with a file that has [plugins.NAME]"
+    );
+    let file = store.config_file.clone().unwrap_or_default();
+
+    let mut lines = Vec::new();
+    for (name, pin) in pins {
+        if !store.registry.missing_pins().contains(&name) {
+            lines.push(format!("{name} is up to date"));
+            continue;
         }
-        let mut bytes = read_verified(&location, self.sha256).await?;
-        if let Some(key) = &self.key {
-            let signature = location.signature().read(SIGNATURE_BYTES_MAX).await?;
-            ensure!(
-                key.has_signed(&bytes, &signature),
-                "{location} has no valid signature of this key; compare the key with that of the author"
+
+        let table = || format!("{}: plugins.{name}", file.display());
+        let source = pin.source.context("the plugin is not installed; deploy its file, or set `source`");
+        let source = match source.and_then(|source| source.parse()).with_context(table)? {
+            Location::Path(path) => Location::Path(file.with_file_name("").join(path)),
+            url @ Location::Url(_) => url,
+        };
+        let token = pin.token.as_ref().map(Secret::reveal).transpose().with_context(table)?;
+
+        let package = fetch(&source, Some(pin.sha256), None, token.as_deref()).with_context(table)?;
+        lines.push(format!("installed {}", summary(&store.add_version(&package)?.manifest)));
+    }
+    Ok(lines.join("\n"))
+}
+
+/// Returns the verified plugin for this machine.
+fn fetch(
+    source: &Location,
+    sha256: Option<ContentHash>,
+    key: Option<&PublicKey>,
+    token: Option<&str>,
+) -> Result<Package> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let read = |location: &Location, expected: Option<ContentHash>| {
+        let bytes = runtime.block_on(location.read(PLUGIN_BYTES_MAX, token))?;
+        let actual = ContentHash::of_bytes(&bytes);
+        if let Some(expected) = expected
+            && expected != actual
+        {
+            bail!(
+                "{location} has the SHA-256 {actual}, not {expected}; it is damaged, or the hash is that of another file of the release"
             );
         }
-        // The header of each library has this byte.
-        if !bytes.contains(&0) {
-            let ReleaseFile { file, sha256 } = release_file(&bytes).with_context(|| location.to_string())?;
-            location = location.sibling(&file)?;
-            bytes = read_verified(&location, Some(sha256)).await?;
-        }
-        // If the daemon needs a signature that is missing, the store refuses the plugin.
-        let signature = if needs_signature || self.key.is_some() {
-            location.signature().read(SIGNATURE_BYTES_MAX).await.ok()
-        } else {
-            None
-        };
-        Ok(Package { origin: location.to_string(), bytes, signature })
-    }
-}
-
-async fn read_verified(location: &Location, expected: Option<ContentHash>) -> Result<Vec<u8>> {
-    let bytes = location.read(PLUGIN_BYTES_MAX).await?;
-    let actual = ContentHash::of_bytes(&bytes);
-    if let Some(expected) = expected.filter(|expected| *expected != actual) {
-        bail!(
-            "{location} has the SHA-256 {actual}, not {expected}; it is damaged, or the hash is that of another file of the release"
-        );
-    }
-    Ok(bytes)
-}
-
-/// Returns the entry of a manifest for this machine.
-fn release_file(manifest: &[u8]) -> Result<ReleaseFile> {
-    let invalid = |why: &str| anyhow!("neither a plugin nor a manifest: {why}; check the address");
-    ensure!(manifest.len() <= MANIFEST_BYTES_MAX, invalid("it is too large"));
-    let ReleaseManifest { mut targets } =
-        toml::from_slice(manifest).map_err(|error| invalid(error.message()))?;
-    let Some(entry) = targets.remove(TARGET) else {
-        bail!(
-            "the release has no file for {TARGET}, only for {:?}; build the plugin from its source",
-            targets.keys()
-        );
+        Ok(bytes)
     };
+
+    let bytes = read(source, sha256)?;
+    if let Some(key) = key {
+        let signature = runtime.block_on(source.signature().read(SIGNATURE_BYTES_MAX, token))?;
+        let signature = Signature::decode(&String::from_utf8_lossy(&signature));
+        ensure!(
+            signature.and_then(|signature| key.verify(&bytes, &signature, false)).is_ok(),
+            "{source} has no valid signature of this key; compare the key with that of the author"
+        );
+    }
+
+    // The header of every library has this byte, and TOML can't have it.
+    if bytes.contains(&0) {
+        return Ok(Package { origin: source.to_string(), bytes, manifest: None });
+    }
+
+    let ReleaseFile { file, sha256, .. } =
+        ReleaseFile::from_manifest(&bytes).with_context(|| source.to_string())?;
     ensure!(
-        is_plain_name(&entry.file),
-        "{:?} is not a plain file name; its author must put the plugin next to the manifest",
-        entry.file
+        is_plain_name(&file),
+        "{source}: {file:?} is not a plain file name; its author must put the plugin next to the manifest"
     );
-    Ok(entry)
+    let location = source.sibling(&file)?;
+    Ok(Package { origin: location.to_string(), bytes: read(&location, Some(sha256))?, manifest: Some(bytes) })
 }

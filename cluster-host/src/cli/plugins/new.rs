@@ -15,6 +15,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use self::{name::PluginName, sdk::Sdk};
+use crate::cli::print_error;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -121,6 +122,10 @@ const RELEASE: &str = include_str!("../../../templates/release.sh");
 const WORKFLOW: &str = include_str!("../../../templates/release.yml");
 const README: &str = include_str!("../../../templates/README.md.template");
 
+/// Our own strategies and connectors, whether or not they're installed here. A test compares them with the reference.
+const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang_hosts exec file gossip http kubernetes \
+                             kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
+
 /// Maximum mode of new directories. A plugin is not loaded if other users can write to its directory.
 const DIRECTORY_MODE: u32 = 0o755;
 
@@ -175,6 +180,12 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // With this lock file, the project uses the same versions of dependencies as the SDK.
     if let Some(lock) = sdk.lock() {
         write(&directory.join("Cargo.lock"), &lock)?;
+    }
+    if SHIPPED_NAMES.split(' ').any(|name| name == args.name.as_str()) {
+        print_error(&format_args!(
+            "warning: cluster-host already has {}, so 'plugins install' will refuse this plugin; choose another name",
+            args.name
+        ));
     }
     let shown = directory.display();
     writeln!(out, "{shown}: a {} {}, ready to build. Next:", kind.word, args.name)?;
@@ -251,5 +262,17 @@ mod tests {
             fill("[@CRATE@] newcomer { @SDK@ } newcomer, @", &values),
             "[strategy-a] a { path = '/newcomer/@CRATE@' } a, @"
         );
+    }
+
+    #[test]
+    fn every_name_in_the_reference_counts_as_shipped() {
+        let reference = include_str!("../../../../docs/reference/configuration.md");
+        let names: Vec<_> =
+            reference.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`')).collect();
+
+        assert!(names.contains(&"gossip"));
+        for name in names {
+            assert!(SHIPPED_NAMES.split(' ').any(|shipped| shipped == name), "{name}");
+        }
     }
 }

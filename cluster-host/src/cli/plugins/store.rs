@@ -1,40 +1,43 @@
-//! Changes a plugin directory, so that the daemon accepts it after each step.
+//! Changes a plugin directory in such a way that every daemon can still start.
 //!
-//! A new plugin is written under another name, and checked there. Then the lock file lists both versions, the old file
-//! gets a second name, and one rename replaces it.
+//! The new files are first written to a staging directory, which the daemons ignore. Each daemon's configuration is then
+//! tried with them, and only then are they renamed into place. A refusal therefore has nothing to undo.
 
 use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
     env::consts::DLL_SUFFIX,
     fs::{self, DirBuilder, File, Permissions},
-    io::{self, Read as _, Write as _},
+    io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use cluster_client::Topology;
+use cluster_core::Health;
 use cluster_plugin::{
-    ContentHash, InspectedPlugin, LockFile, PLUGIN_BYTES_MAX, PluginFile, PluginRegistry, RejectReason,
-    RejectedPlugin, Source, inspect_content, pending_path, sign_command, signature_path,
+    ContentHash, InspectedPlugin, PluginRegistry, Source, inspect, inspect_content, is_plugin_file,
+    version_hash,
 };
-use cluster_sdk::ExportKind;
-use rustix::fs::{Mode, OFlags, open};
 
-use super::{registry, scope::ScopeArgs, summary, without_path};
+use super::{
+    daemons::{DaemonArgs, LocalDaemon, entries, is_same_file},
+    directory::registry,
+    summary,
+    trial::Change,
+    without_path,
+};
 use crate::{
-    cli::{
-        daemon_files::Files,
-        output::{config_error, plain},
-        print_error,
-    },
-    config::{self, Config},
+    cli::print_error,
+    config::{Config, ConfigErrors},
     io::atomic_file::{atomic_write, remove_if_present},
 };
 
-/// Name of a new plugin until it is checked. The daemon ignores it, because of its extension.
-const STAGED: &str = ".staged";
-/// Suffixes of a plugin file while it is replaced, and afterwards.
-const OLD: &str = ".replaced";
-const PREVIOUS: &str = ".previous";
+/// Extension of the file to which a rollback returns.
+const PREVIOUS: &str = "previous";
+/// Installed versions and manifests of one plugin that are kept without being pinned. That's four releases or more.
+const VERSIONS_MAX: usize = 8;
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
 
@@ -43,251 +46,343 @@ pub(super) struct Package {
     /// Its path or URL, for errors.
     pub(super) origin: String,
     pub(super) bytes: Vec<u8>,
-    pub(super) signature: Option<Vec<u8>>,
+    /// The release's manifest, if the file was found through one.
+    pub(super) manifest: Option<Vec<u8>>,
 }
 
-/// The last plugin directory of a daemon.
+/// The plugin directory that a command changes.
 pub(super) struct PluginStore {
+    /// Its canonical path.
     directory: PathBuf,
     is_new: bool,
-    config: Config,
-    registry: PluginRegistry,
+    /// The file that `--config` names, or else that of the selected daemon.
+    pub(super) config_file: Option<PathBuf>,
+    pub(super) config: Config,
+    /// The plugins that this configuration has before the change.
+    pub(super) registry: PluginRegistry,
+    /// All daemons that use the directory.
+    daemons: Vec<LocalDaemon>,
+    /// The selected daemon's current file, if `--config` names its successor.
+    outgoing: Option<PathBuf>,
+    change: Change,
     /// Keeps other commands out.
     _lock: File,
 }
 
 impl PluginStore {
-    pub(super) async fn open(args: &ScopeArgs) -> Result<Self> {
-        let Files { plugins: directories, config: file } = args.locate().await?;
-        let shown = file.as_ref().map_or_else(|| "none".into(), |file| file.to_string_lossy());
-        writeln!(io::stderr(), "configuration: {shown}")?;
-        let config = file.map(|file| config::load_plugin_settings(&file, &|name| std::env::var(name).ok()));
-        let config = config.transpose().map_err(|errors| config_error(&errors))?.unwrap_or_default();
-        let directory = directories.last().context("there is no plugin directory")?.clone();
+    pub(super) fn open(args: &DaemonArgs, config_file: Option<&Path>) -> Result<Self> {
+        let (selected, mut daemons) = args.find(config_file)?;
+        let directories =
+            if args.directory.is_default() { &selected.directories } else { &args.directory.plugins };
+        let directory = directories.last().context("the daemon has no plugin directory; pass --plugins")?;
         let is_new = !directory.exists();
-        let lock = lock_directory(&directory).map_err(|error| unwritable(&directory, &error))?;
-        let mut store = Self { directory, is_new, config, registry: registry(&directories)?, _lock: lock };
-        store.registry.apply_config(&store.config.plugins).map_err(|error| anyhow!("{error}"))?;
-        Ok(store)
-    }
+        let lock = lock_directory(directory).map_err(|error| unwritable(directory, &error))?;
+        let directory = directory.canonicalize()?;
+        daemons.retain(|daemon| daemon.uses(&directory));
 
-    pub(super) fn has_trusted_keys(&self) -> bool {
-        !self.config.plugins.trusted_keys.is_empty()
-    }
-
-    /// Installs or replaces a plugin, and returns a description of the change.
-    pub(super) fn install(&self, package: &Package) -> Result<String> {
-        let staged = self.directory.join(STAGED);
-        self.remove_staged();
-        write(&staged, &package.bytes)?;
-        if let Some(signature) = &package.signature {
-            write(&signature_path(&staged), signature)?;
+        let mut outgoing = None;
+        if let Some(file) = config_file
+            && !selected.has_config(file)
+        {
+            outgoing.clone_from(&selected.config);
+            let mut successor = selected.clone();
+            successor.config = Some(file.to_owned());
+            daemons.push(successor);
         }
-        let plugin = inspect_content(&staged).map_err(|rejected| refusal(package, &rejected))?;
-        // In a shared directory, the file of another user must not reach the lock file.
-        ensure!(
-            plugin.content == Some(ContentHash::of_bytes(&package.bytes)),
-            "another process has changed {}; try again",
-            staged.display()
-        );
-        let path = self.destination(&plugin)?;
-        self.settle(&path).map_err(|error| unwritable(&path, &error))?;
-        let old = inspect_content(&path).ok();
-        let is_same = old.as_ref().is_some_and(|old| old.content == plugin.content);
-        if is_same && self.registry.verify(&path).is_ok() {
-            return Ok(format!("{} is up to date: {}", path.display(), summary(&plugin.manifest)));
+
+        let config_file = config_file.or(selected.config.as_deref()).map(Path::to_owned);
+        let mut config = Config::default();
+        if let Some(file) = &config_file {
+            writeln!(io::stderr(), "configuration: {}", file.display())?;
+            config = selected.load(file)?.config;
         }
-        self.check_change(&path, Some(&plugin))?;
-        self.check_libraries(&plugin, old.as_ref())?;
-        let note = self.approve(package, &plugin, &path)?;
-        let replaced = old.filter(|old| old.content != plugin.content);
-        let (renamed, settled) = (replace(&staged, &path), self.settle(&path));
-        renamed.and(settled).map_err(|error| unwritable(&path, &error))?;
-        let undo = replaced.map(|InspectedPlugin { manifest: old, .. }| {
-            format!("\nto return to {}, run 'cluster-host plugins rollback {}'", old.version, old.name)
-        });
-        Ok(format!(
-            "{note}installed {}: {}{}",
-            path.display(),
-            summary(&plugin.manifest),
-            undo.unwrap_or_default()
-        ))
+        let mut registry = registry(&selected.directories)?;
+        registry.apply_config(&config.plugins);
+        daemons.push(selected);
+
+        // An interrupted command may have left its files behind.
+        let change = Change { staging: directory.join(".staged"), obsolete: Vec::new() };
+        let _missing = fs::remove_dir_all(&change.staging);
+        Ok(Self { directory, is_new, config_file, config, registry, daemons, outgoing, change, _lock: lock })
     }
 
-    /// Swaps a plugin with its previous version.
-    pub(super) fn rollback(&self, name: &str) -> Result<String> {
-        let current = &self.require(name)?.path;
-        self.settle(current).map_err(|error| unwritable(current, &error))?;
-        let path = with_suffix(current, PREVIOUS);
-        ensure!(path.exists(), "{name} has no previous version; install the version that you need");
-        let previous = self.registry.verify(&path).map_err(|rejected| {
-            anyhow!("{}: {}; install that version again", path.display(), rejected.reason)
+    /// Stages a version next to the others, where a pin can select it. The result has the path of the plugin's own file.
+    pub(super) fn add_version(&mut self, package: &Package) -> Result<InspectedPlugin> {
+        // Its name is only known once it has been read from a file.
+        let staged = self.stage(".unnamed".as_ref(), &package.bytes)?;
+        let mut plugin = inspect_content(&staged).map_err(|rejected| {
+            anyhow!(
+                "cannot use {}: {}; get a build for this machine and this cluster-host",
+                package.origin,
+                rejected.reason
+            )
         })?;
-        let bytes = fs::read(&path).with_context(|| path.display().to_string())?;
-        ensure!(
-            previous.content.is_none_or(|hash| hash == ContentHash::of_bytes(&bytes)),
-            "{} has just changed; try again",
-            path.display()
-        );
-        let signature = read_without_link(&signature_path(&path)).ok();
-        self.install(&Package { origin: path.display().to_string(), bytes, signature })
-    }
+        fs::remove_file(staged)?;
 
-    /// Removes a plugin and its previous version. The lock file keeps them, because other machines may share it.
-    pub(super) fn remove(&self, name: &str) -> Result<String> {
-        let path = &self.require(name)?.path;
-        self.check_change(path, None)?;
-        for file in [path.clone(), with_suffix(path, PREVIOUS), with_suffix(path, OLD), pending_path(path)] {
-            let removed = remove_if_present(&file).and_then(|()| remove_if_present(&signature_path(&file)));
-            removed.map_err(|error| unwritable(&file, &error))?;
-        }
-        Ok(format!("removed {}", path.display()))
-    }
-
-    fn require(&self, name: &str) -> Result<&PluginFile> {
-        let directory = self.directory.display();
-        self.find(name)
-            .with_context(|| format!("{directory} has no plugin {name}; see 'cluster-host plugins list'"))
-    }
-
-    /// Finds a plugin of this directory, also a rejected one.
-    fn find(&self, name: &str) -> Option<&PluginFile> {
-        let mut files =
-            self.registry.files().iter().filter(|file| file.path.parent() == Some(&self.directory));
-        files.find(|file| {
-            let plugin = file.result.as_ref().ok().cloned().or_else(|| inspect_content(&file.path).ok());
-            // A damaged file has the name of its previous version.
-            let plugin = plugin.or_else(|| inspect_content(&with_suffix(&file.path, PREVIOUS)).ok());
-            file.path.ends_with(name) || plugin.is_some_and(|it| it.manifest.name == name)
-        })
-    }
-
-    fn destination(&self, plugin: &InspectedPlugin) -> Result<PathBuf> {
         let name = &plugin.manifest.name;
         ensure!(
             is_plain_name(name),
-            "the name {name:?} of the plugin is not valid for a file; its author must change it"
+            "the plugin's name {name:?} is not valid for a file; its author must change it"
         );
         let usual = self.directory.join(format!("lib{}{DLL_SUFFIX}", name.replace('-', "_")));
-        let path = self.find(name).map_or(usual, |file| file.path.clone());
-        if let Ok(other) = inspect_content(&path) {
-            ensure!(
-                other.manifest.name == *name,
-                "{} is the plugin {}; remove it first",
-                path.display(),
-                other.manifest.name
-            );
+        plugin.path = self.find(name).unwrap_or(usual);
+
+        for bytes in package.manifest.iter().chain([&package.bytes]) {
+            self.stage_version(&plugin.path, bytes)?;
         }
-        Ok(path)
+        Ok(plugin)
     }
 
-    /// Checks that the configuration still works if a file is replaced, or removed.
-    fn check_change(&self, path: &Path, new: Option<&InspectedPlugin>) -> Result<()> {
-        let (old, others): (Vec<_>, Vec<_>) = self.registry.sources().partition(|it| it.path() == Some(path));
-        let new_exports = new.map_or(&[][..], |new| &new.manifest.exports);
-        for other in others.iter().filter(|other| other.path().is_some()) {
-            if let Some(export) = new_exports.iter().find(|it| other.manifest().exports.contains(it)) {
-                bail!(
-                    "{other} already has the {export}; remove that plugin, or select its directory with --plugins to upgrade it"
-                );
-            }
+    /// Stages a version as the plugin's own file, which is what daemons without pins load. Returns a description.
+    pub(super) fn activate(&mut self, plugin: &InspectedPlugin, bytes: &[u8]) -> Result<String> {
+        let path = &plugin.path;
+        let installed = format!("installed {}: {}", path.display(), summary(&plugin.manifest));
+        let old = inspect_content(path).ok();
+        let is_protected = inspect(path).is_ok();
+        if is_protected && old.as_ref().is_some_and(|old| old.content == plugin.content) {
+            // Writing the file again would restart its strategies.
+            return Ok(format!("already {installed}"));
         }
-        let Some(&old) = old.first() else { return Ok(()) };
-        ensure!(
-            self.registry.check_shipped(old).is_err(),
-            "{old} belongs to cluster-host; upgrade cluster-host to change it"
-        );
-        let remaining = Vec::from_iter(others.into_iter().chain(new.map(Source::File)));
-        for (topology, config) in &self.config.topologies {
-            for (kind, name) in
-                [(ExportKind::Strategy, &*config.strategy), (ExportKind::Connector, config.connect.name())]
-            {
-                if old.manifest().exports(kind, name)
-                    && !remaining.iter().any(|it| it.manifest().exports(kind, name))
-                {
-                    bail!(
-                        "topology {topology} would lose the {kind} {name} of {old}; change the configuration first"
-                    );
-                }
-            }
-        }
-        Ok(())
-    }
 
-    /// Refuses an upgrade that needs a further library which the system lacks. Otherwise, this is only a warning, because
-    /// `LD_LIBRARY_PATH` of the plugin process can provide a library too.
-    fn check_libraries(&self, plugin: &InspectedPlugin, old: Option<&InspectedPlugin>) -> Result<()> {
-        let Ok(cache) = fs::read("/etc/ld.so.cache") else { return Ok(()) };
-        let is_listed =
-            |library: &String| cache.split(|byte| *byte == 0).any(|it| it.ends_with(library.as_bytes()));
-        for library in plugin.libraries.iter().filter(|library| !is_listed(library)) {
-            let problem = format!(
-                "the plugin needs {}, which ldconfig does not list; install that library",
-                plain(library)
-            );
-            ensure!(
-                old.is_none_or(|old| old.libraries.contains(library)),
-                "{problem}, or copy the plugin to {} by hand",
-                self.directory.display()
-            );
-            print_error(&format_args!("warning: {problem}"));
-        }
-        Ok(())
-    }
-
-    /// Checks that the daemon accepts a staged plugin. Only an unsigned lock file is changed for that, and then this
-    /// returns a line about it.
-    fn approve(&self, package: &Package, plugin: &InspectedPlugin, path: &Path) -> Result<String> {
-        let Err(rejected) = self.registry.verify(&plugin.path) else { return Ok(String::new()) };
-        let (RejectReason::NotApproved { .. } | RejectReason::Unsigned(_), Some(lock)) =
-            (&rejected.reason, &self.config.plugins.lock)
-        else {
-            return Err(refusal(package, &rejected));
-        };
-        ensure!(
-            !self.has_trusted_keys(),
-            "the signed lock file does not list {}; run these steps, and then this command again:\n  \
-             cluster-host plugins install {} --sha256 {} --plugins new --config /dev/null\n  \
-             cluster-host plugins lock --add --plugins new --output {}\n  {}",
-            plugin.manifest.name,
-            package.origin,
-            ContentHash::of_bytes(&package.bytes),
-            lock.display(),
-            sign_command(lock)
-        );
-        let older = LockFile::parse(&fs::read_to_string(lock)?, lock)?;
-        let updated = LockFile::new([plugin].into_iter().chain(&self.registry.verify(path))).add_older(older);
-        write(&lock.canonicalize()?, updated.render()?.as_bytes())?;
-        Ok(format!("updated {}\n", lock.display()))
-    }
-
-    /// Ends a replacement, also a failed or interrupted one. If the plugin has changed, the old one becomes the previous version.
-    fn settle(&self, path: &Path) -> io::Result<()> {
-        if let Ok(signature) = fs::read(signature_path(&pending_path(path)))
-            && let Ok(bytes) = fs::read(path)
-            && self.config.plugins.trusted_keys.iter().any(|key| key.has_signed(&bytes, &signature))
+        self.check_names(plugin, old.as_ref())?;
+        let staged = self.stage(path, bytes)?;
+        if self.config.plugins.is_empty()
+            && let Err(rejected) = self.registry.verify(&staged)
         {
-            move_signature(&pending_path(path), path)?;
+            bail!(
+                "the daemon would refuse the plugin: {}; or pin it in the config file",
+                without_path(&rejected)
+            );
         }
-        let (old, previous) = (with_suffix(path, OLD), with_suffix(path, PREVIOUS));
-        if inspect_content(&old).is_ok() && fs::read(&old)? != fs::read(path).unwrap_or_default() {
-            if signature_path(&old).exists() {
-                move_signature(&old, &previous)?;
-            }
-            fs::rename(&old, previous)?;
+        let Some(old) = old else { return Ok(installed) };
+
+        // A file that was copied here by hand may be pinned too, so it must stay available.
+        let old_bytes = fs::read(path)?;
+        // In a shared directory, it could have become a link to a secret, which the copy would expose.
+        ensure!(
+            old.content == Some(ContentHash::of_bytes(&old_bytes)),
+            "{} has just changed; try again",
+            path.display()
+        );
+        self.stage_version(path, &old_bytes)?;
+        let previous = path.with_added_extension(PREVIOUS);
+        if is_protected && (!previous.exists() || !self.has_failed(&old)) {
+            self.stage(&previous, &old_bytes)?;
         }
-        remove_if_present(&old).and_then(|()| remove_if_present(&signature_path(&old)))
+        Ok(installed)
     }
 
-    fn remove_staged(&self) {
-        let staged = self.directory.join(STAGED);
-        let _missing = (fs::remove_file(signature_path(&staged)), fs::remove_file(staged));
+    /// Stages the last version that ran as the plugin's own file.
+    pub(super) fn rollback(&mut self, name: &str) -> Result<String> {
+        ensure!(
+            self.config.plugins.is_empty(),
+            "the config file pins its plugins; to roll back, restore the previous `sha256` there"
+        );
+        let path = self.require(name)?.with_added_extension(PREVIOUS);
+        ensure!(path.exists(), "{name} has no previous version; install the version that you need");
+        inspect(&path)?;
+
+        let package = Package { origin: path.display().to_string(), bytes: fs::read(&path)?, manifest: None };
+        let plugin = self.add_version(&package)?;
+        self.activate(&plugin, &package.bytes)
+    }
+
+    /// Marks a plugin and all its versions for removal.
+    pub(super) fn remove(&mut self, name: &str) -> Result<String> {
+        let path = self.require(name)?;
+        self.refuse_shipped(&path)?;
+
+        // This also covers a daemon whose config file can't be read here.
+        if let Some(topology) = self.users_of(&path).first() {
+            bail!(
+                "the topology {} of a running daemon uses {name}; change its config file first",
+                topology.name
+            );
+        }
+        self.change.obsolete.extend(self.files_of(&path));
+        Ok(format!("removed {}", path.display()))
+    }
+
+    /// Makes the staged change, unless a daemon would have a new problem with it.
+    pub(super) fn commit(self) -> Result<()> {
+        self.try_on_daemons()?;
+
+        // The plugin's own file has the shortest name. It comes last, so an interruption never leaves it half upgraded.
+        let mut staged = entries(&self.change.staging);
+        staged.sort_by_key(|path| Reverse(path.as_os_str().len()));
+        let mut removed = self.change.obsolete.clone();
+        let mut plugins = BTreeSet::new();
+        for file in staged {
+            let path = self.directory.join(file.file_name().unwrap_or_default());
+            fs::rename(&file, &path).map_err(|error| unwritable(&path, &error))?;
+            removed.retain(|obsolete| *obsolete != path);
+            plugins.insert(own_file(&path));
+        }
+
+        for plugin in plugins {
+            removed.extend(self.surplus_versions(&plugin)?);
+        }
+        for path in removed {
+            remove_if_present(&path).map_err(|error| unwritable(&path, &error))?;
+        }
+        Ok(File::open(&self.directory)?.sync_all()?)
+    }
+
+    fn try_on_daemons(&self) -> Result<()> {
+        if self.change.obsolete.is_empty() {
+            return Ok(());
+        }
+
+        for daemon in &self.daemons {
+            let Some(file) = &daemon.config else {
+                if let Some(address) = &daemon.address {
+                    print_error(&format_args!(
+                        "warning: the daemon at {address} is not validated, because it has no config file of root or this user"
+                    ));
+                }
+                continue;
+            };
+
+            let shown = file.display();
+            let mut problems = self.change.problems(daemon, file, true)?;
+            if problems.is_empty() {
+                continue;
+            }
+
+            // The daemon will depend on its next file, so that one has to be free of older problems too.
+            if daemon.config == self.outgoing
+                && let Some(next) = &self.config_file
+            {
+                problems = self.change.problems(daemon, next, false)?;
+            }
+            ensure!(
+                problems.is_empty(),
+                "nothing was changed, because {shown} wouldn't work any more:\n{}\nif that file has to change too, pass \
+                 its next version with --config, from outside /etc/cluster-host, and the daemon's name with --instance",
+                ConfigErrors::from(problems)
+            );
+            print_error(&format_args!(
+                "warning: {shown} doesn't work after this change; put the new file in its place before the next restart"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Writes a file that will replace the one at `path`, and returns where it waits until then.
+    fn stage(&mut self, path: &Path, bytes: &[u8]) -> Result<PathBuf> {
+        let staged = self.change.staging.join(path.file_name().unwrap_or_default());
+        create_directory(&self.change.staging)
+            .and_then(|()| atomic_write(bytes, &staged, FILE_MODE))
+            .map_err(|error| unwritable(&self.directory, &error))?;
+        self.change.obsolete.push(self.directory.join(path));
+        Ok(staged)
+    }
+
+    fn stage_version(&mut self, plugin: &Path, bytes: &[u8]) -> Result<PathBuf> {
+        self.stage(&plugin.with_added_extension(ContentHash::of_bytes(bytes).to_string()), bytes)
+    }
+
+    /// Refuses a plugin that would take the file or a name of another one. It keeps the names that it already has, even
+    /// if cluster-host has since begun to ship them.
+    fn check_names(&self, plugin: &InspectedPlugin, old: Option<&InspectedPlugin>) -> Result<()> {
+        let InspectedPlugin { path, manifest, .. } = plugin;
+        self.refuse_shipped(path)?;
+        if let Some(old) = old
+            && old.manifest.name != manifest.name
+        {
+            bail!("{} is the plugin {}; remove it first", path.display(), old.manifest.name);
+        }
+
+        for (export, other) in self.registry.exports() {
+            let is_other = match other.path() {
+                Some(other) => !is_same_file(&own_file(other), path),
+                // A file of ours is meant to replace its built-in copy.
+                None => !manifest.is_shipped,
+            };
+            let is_new = old.is_none_or(|old| !old.manifest.exports.contains(export));
+            ensure!(
+                !(is_other && is_new && manifest.exports.contains(export)),
+                "{other} already has the {export}; give yours another name, or select that plugin's directory with \
+                 --plugins to upgrade it"
+            );
+        }
+        Ok(())
+    }
+
+    fn refuse_shipped(&self, path: &Path) -> Result<()> {
+        let is_shipped = inspect_content(path)
+            .is_ok_and(|plugin| self.registry.check_shipped(Source::File(&plugin)).is_ok());
+        ensure!(!is_shipped, "{} belongs to cluster-host; upgrade cluster-host to change it", path.display());
+        Ok(())
+    }
+
+    /// Whether a running daemon shows that it hasn't taken up this version, or that the version keeps crashing.
+    fn has_failed(&self, plugin: &InspectedPlugin) -> bool {
+        self.users_of(&plugin.path).iter().any(|topology| {
+            let is_outdated = topology.plugin_version.as_ref() != Some(&plugin.manifest.version);
+            is_outdated || (topology.restarts > 0 && topology.status.health != Health::Running)
+        })
+    }
+
+    /// Returns the topologies of running daemons whose strategy comes from this plugin file.
+    fn users_of(&self, path: &Path) -> Vec<&Topology> {
+        let topologies = self.daemons.iter().flat_map(|daemon| &daemon.topologies);
+        topologies
+            .filter(|it| it.plugin.as_ref().is_some_and(|file| is_same_file(file.as_ref(), path)))
+            .collect()
+    }
+
+    /// Returns the oldest versions of a plugin beyond the limit, except those that a daemon pins.
+    fn surplus_versions(&self, plugin: &Path) -> Result<Vec<PathBuf>> {
+        let mut versions = self.files_of(plugin);
+        versions.retain(|path| version_hash(path).is_some());
+        versions.sort_by_key(|path| Reverse(path.metadata().and_then(|it| it.modified()).ok()));
+        let mut surplus = Vec::from_iter(versions.into_iter().skip(VERSIONS_MAX));
+
+        for daemon in &self.daemons {
+            let Some(file) = &daemon.config else { continue };
+            // Nobody knows what such a file pins.
+            let Ok(loaded) = daemon.load(file) else { return Ok(Vec::new()) };
+            let pins = loaded.config.plugins;
+            let mut registry = registry(std::slice::from_ref(&self.directory))?;
+            registry.apply_config(&pins);
+            surplus.retain(|path| !registry.files().iter().any(|file| file.path == *path));
+            surplus.retain(|path| !pins.values().any(|pin| version_hash(path) == Some(pin.sha256)));
+        }
+        Ok(surplus)
+    }
+
+    fn files_of(&self, plugin: &Path) -> Vec<PathBuf> {
+        Vec::from_iter(entries(&self.directory).into_iter().filter(|path| own_file(path) == plugin))
+    }
+
+    fn require(&self, name: &str) -> Result<PathBuf> {
+        self.find(name).with_context(|| {
+            format!("{} has no plugin {name}; see 'cluster-host plugins list'", self.directory.display())
+        })
+    }
+
+    /// Returns the path of a plugin's own file. If that is damaged or absent, its versions still know the name.
+    fn find(&self, name: &str) -> Option<PathBuf> {
+        let mut found = Vec::new();
+        for path in entries(&self.directory) {
+            let own = own_file(&path);
+            let manifest =
+                inspect(&path).or_else(|_| inspect_content(&path)).ok().map(|plugin| plugin.manifest);
+            if is_plugin_file(&own)
+                && (own.ends_with(name) || manifest.as_ref().is_some_and(|it| it.name == name))
+            {
+                found.push((manifest.is_some_and(|it| it.is_shipped), own));
+            }
+        }
+        // If we have shipped a plugin of the same name since, the third party's is meant.
+        found.into_iter().min().map(|(_, path)| path)
     }
 }
 
 impl Drop for PluginStore {
     fn drop(&mut self) {
-        self.remove_staged();
+        let _missing = fs::remove_dir_all(&self.change.staging);
         if self.is_new {
             let _not_empty = fs::remove_dir(&self.directory);
         }
@@ -300,13 +395,14 @@ pub(super) fn is_plain_name(text: &str) -> bool {
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-+".contains(it))
 }
 
+/// Returns `libdesks.so` for each of its versions, and any other path as it is.
+fn own_file(path: &Path) -> PathBuf {
+    let is_version = version_hash(path).is_some() || path.extension() == Some(PREVIOUS.as_ref());
+    if is_version { path.with_extension("") } else { path.to_owned() }
+}
+
 fn lock_directory(directory: &Path) -> io::Result<File> {
-    let missing = directory.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
-    for new in Vec::from_iter(missing).into_iter().rev() {
-        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(new)?;
-        // The umask of root must not hide the directory from the daemon.
-        fs::set_permissions(new, Permissions::from_mode(DIRECTORY_MODE))?;
-    }
+    create_directory(directory)?;
     let file = File::open(directory)?;
     if file.try_lock().is_err() {
         writeln!(io::stderr(), "waiting for another process, which has locked {}", directory.display())?;
@@ -315,42 +411,14 @@ fn lock_directory(directory: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Renames a staged plugin and its signature. The old file gets a second name first.
-fn replace(staged: &Path, path: &Path) -> io::Result<()> {
-    let old = with_suffix(path, OLD);
-    for (file, link) in [(signature_path(path), signature_path(&old)), (path.to_owned(), old)] {
-        if file.exists() {
-            fs::hard_link(&file, &link)
-                .or_else(|_unsupported| atomic_write(&read_without_link(&file)?, &link, FILE_MODE))?;
-        }
+fn create_directory(directory: &Path) -> io::Result<()> {
+    let missing = directory.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
+    for new in Vec::from_iter(missing).into_iter().rev() {
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(new)?;
+        // The umask of root must not hide the directory from the daemon.
+        fs::set_permissions(new, Permissions::from_mode(DIRECTORY_MODE))?;
     }
-    move_signature(staged, &pending_path(path))?;
-    fs::rename(staged, path)?;
-    move_signature(&pending_path(path), path)
-}
-
-/// Reads a file for a copy that all users can read. In a shared directory, a link could lead to a secret.
-fn read_without_link(path: &Path) -> io::Result<Vec<u8>> {
-    let file =
-        open(path, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
-    let mut bytes = Vec::new();
-    File::from(file).take(PLUGIN_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn move_signature(from: &Path, to: &Path) -> io::Result<()> {
-    let (from, to) = (signature_path(from), signature_path(to));
-    if from.exists() { fs::rename(from, to) } else { remove_if_present(&to) }
-}
-
-fn with_suffix(plugin: &Path, suffix: &str) -> PathBuf {
-    let mut path = plugin.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
-}
-
-fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    atomic_write(bytes, path, FILE_MODE).map_err(|error| unwritable(path, &error))
+    Ok(())
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> anyhow::Error {
@@ -360,28 +428,4 @@ fn unwritable(path: &Path, error: &io::Error) -> anyhow::Error {
         _ => "check that place",
     };
     anyhow!("cannot write {}: {error}; {help}", path.display())
-}
-
-/// Describes a rejected plugin. Most suggested fixes are about an installed file, and do not apply.
-fn refusal(package: &Package, rejected: &RejectedPlugin) -> anyhow::Error {
-    let (origin, reason) = (&package.origin, &rejected.reason);
-    let hash = ContentHash::of_bytes(&package.bytes);
-    let pin = format!("add \"{hash}\" to `sha256` in [plugins]");
-    match reason {
-        RejectReason::Unsigned(_) => {
-            anyhow!(
-                "{origin} has no signature of a key in `trusted_keys`; if you trust it, add the key of its author, or {pin}"
-            )
-        }
-        RejectReason::WritableDirectory { .. } | RejectReason::DirectoryOfOtherOwner { .. } => {
-            anyhow!(
-                "the daemon would refuse {origin}: {}; or {pin}, and pass --config",
-                without_path(rejected)
-            )
-        }
-        RejectReason::NotPinned(_) | RejectReason::NoSealedCopy(_) | RejectReason::StaticProgram => {
-            anyhow!("the daemon would refuse {origin}: {}", without_path(rejected))
-        }
-        _ => anyhow!("cannot use {origin}: {reason}; get a build for this machine and this cluster-host"),
-    }
 }

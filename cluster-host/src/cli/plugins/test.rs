@@ -94,9 +94,17 @@ fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, 
                 (Check::fail(&running, text, "a plugin must not crash, abort or exit"), true)
             }
         };
-        let (word, count) =
-            if check.result == CheckResult::Pass { ("pass", &mut counts.0) } else { ("FAIL", &mut counts.1) };
-        *count += 1;
+        let word = match check.result {
+            CheckResult::Pass => {
+                counts.0 += 1;
+                "pass"
+            }
+            CheckResult::Fail => {
+                counts.1 += 1;
+                "FAIL"
+            }
+            CheckResult::Warn | CheckResult::Skipped => "WARN",
+        };
         let help = check.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
         writeln!(out, "{word}  {}", plain(&format!("{}: {}{help}", check.name, check.message)))?;
         out.flush()?;

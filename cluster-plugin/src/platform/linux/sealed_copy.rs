@@ -67,13 +67,7 @@ mod tests {
     use rustix::pipe::{SpliceFlags, pipe, splice};
 
     use super::*;
-    use crate::inspect::read_chunks;
-
-    fn content(file: &File) -> Vec<u8> {
-        let mut content = Vec::new();
-        read_chunks(file, |chunk| content.extend_from_slice(chunk)).unwrap();
-        content
-    }
+    use crate::test_plugin::content;
 
     #[test]
     fn sealing_waits_while_a_page_is_in_use() {

@@ -2,32 +2,25 @@
 
 use std::{os::unix::fs::FileExt as _, sync::Arc, thread};
 
-use cluster_sdk::ExportKind;
-
 use super::*;
 use crate::{
     error::LoadError,
+    inspect::inspect,
     loader::{self, load},
     source::Source,
+    test_plugin::content,
 };
 
-fn content(file: &File) -> Vec<u8> {
-    let mut content = Vec::new();
-    read_chunks(file, |chunk| content.extend_from_slice(chunk)).unwrap();
-    content
-}
-
-/// Returns a registry whose lock file lists only the content with the mark `one`.
-fn locked_registry(fixture: &Fixture) -> (PluginRegistry, ContentHash) {
+/// Returns a registry that pins the content with the mark `one`.
+fn pinned_registry(fixture: &Fixture) -> (PluginRegistry, ContentHash) {
     let one = fixture.install("one");
-    fixture.lock(&[one]);
-    (fixture.registry(&fixture.config(Some("plugins.lock"), &[])).unwrap(), one)
+    (fixture.pinned(one), one)
 }
 
 #[test]
-fn opens_only_the_locked_content() {
+fn opens_only_the_pinned_content() {
     let fixture = Fixture::new();
-    let (registry, one) = locked_registry(&fixture);
+    let (registry, one) = pinned_registry(&fixture);
     let plugin_file = registry.files()[0].result.as_ref().unwrap();
     fixture.install("two");
     assert!(matches!(loader::open(plugin_file), Err(LoadError::Changed(_))));
@@ -60,9 +53,9 @@ fn a_shipped_plugin_is_loaded_from_the_copy_that_was_verified() {
 
 #[test]
 #[ignore = "make soak"]
-fn soak_opens_only_the_locked_content_while_the_file_changes() {
+fn soak_opens_only_the_pinned_content_while_the_file_changes() {
     let fixture = Fixture::new();
-    let (registry, _) = locked_registry(&fixture);
+    let (registry, _) = pinned_registry(&fixture);
     let plugin_file = registry.files()[0].result.as_ref().unwrap();
     let expected = plugin("one");
     thread::scope(|scope| {
@@ -98,8 +91,7 @@ fn change_file(fixture: &Fixture, times: usize) {
 fn loads_the_sealed_copy_once() {
     let fixture = Fixture::new();
     // Other tests of this process must not load the same content.
-    fixture.lock(&[fixture.install(&format!("sealed {}", std::process::id()))]);
-    let registry = fixture.registry(&fixture.config(Some("plugins.lock"), &[])).unwrap();
+    let registry = fixture.pinned(fixture.install(&format!("sealed {}", std::process::id())));
     let mappings = |path: &str| {
         let maps = fs::read_to_string("/proc/self/maps").unwrap();
         maps.lines().filter(|line| line.contains(path)).count()

@@ -40,8 +40,8 @@ fn reports_an_http_server_that_does_not_run() {
     let setup = Setup::new(&config("http", &options), plugins.path());
     setup.diagnose_with(&["--without-daemon"]).hide(&port, "PORT").check(&expect![[r#"
         fail discovery [t] GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts)
-          fix: check that the server runs, the port, and firewalls
-        check failed: discovery (t): GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts); to fix it: check that the server runs, the port, and firewalls.
+          fix: check that the server runs, the port, firewalls, and any proxy
+        check failed: discovery (t): GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts); to fix it: check that the server runs, the port, firewalls, and any proxy.
     "#]]);
 }
 

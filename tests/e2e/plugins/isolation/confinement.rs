@@ -3,6 +3,10 @@
 use landlock::{ABI, Access as _, AccessFs, CompatLevel, Compatible as _, Ruleset, RulesetAttr as _};
 
 use super::{check_steady, start_with};
+use crate::harness::{
+    c_plugin,
+    host::{Host, Launch, Plugins},
+};
 
 /// Returns the lines of a description that start with `prefix`, without it.
 fn lines<'a>(description: &'a str, prefix: &str) -> Vec<&'a str> {
@@ -82,7 +86,7 @@ config = { how = "describe" }
 opts.isolation.process.user = "65534:65533"
 "#;
     if !rustix::process::geteuid().is_root() {
-        let (plugins, _) = (crate::harness::host::Plugins::with(&[crate::harness::host::FAULTY]), ());
+        let plugins = Plugins::with(&[crate::harness::host::FAULTY]);
         let file = plugins.path().join("host.toml");
         std::fs::write(&file, topologies).unwrap();
         let (file, directory) = (file.to_str().unwrap(), plugins.path().to_str().unwrap());
@@ -104,4 +108,19 @@ opts.isolation.process.user = "65534:65533"
             "{line} is missing in {description}"
         );
     }
+}
+
+#[test]
+fn a_variable_that_the_config_names_reaches_the_plugin() {
+    let plugins = Plugins::with(&[]);
+    let report = r#"strcpy(name, getenv("TOKEN") == NULL ? "none@h" : getenv("OTHER") ? "all@h" : "named@h"); size_t next ="#;
+    c_plugin::build(&plugins, &[("size_t next =", report)]);
+    let nodes = plugins.path().join("nodes");
+    std::fs::write(&nodes, "a@h").unwrap();
+
+    let options = format!("{{ file = {nodes:?}, tokens = [{{ env = 'TOKEN' }}], labels = {{ env = '*' }} }}");
+    let config = format!("topologies.t = {{ strategy = 'machines', connect = 'none', config = {options} }}");
+    let env = ["TOKEN", "OTHER"].map(|name| (name.to_owned(), "set".to_owned())).into();
+    Host::start(Launch { config, plugins: plugins.path().into(), env, ..Launch::default() })
+        .wait_up(&["named@h"]);
 }

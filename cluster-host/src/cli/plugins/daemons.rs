@@ -1,0 +1,204 @@
+//! Finds the daemons of this machine, so that a command sees the plugins as they do.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Result;
+use cluster_client::{Address, Client, Instance, SERVICE_DIRECTORY, Topology, default_socket};
+use cluster_plugin::PluginRegistry;
+use nix::unistd::{Uid, User};
+use tokio::net::UnixStream;
+
+use super::directory::{DirectoryArgs, registry, require_plugins};
+use crate::{
+    cli::{daemon_files::is_trusted, output::config_error, print_error},
+    config::{LoadedConfig, SYSTEM_DIRECTORY, installation::SERVICE_USER, load_plugin_settings},
+};
+
+// Without a doc comment, which would replace the description of the command.
+#[derive(Debug, Clone, clap::Args)]
+pub(in crate::cli) struct DaemonArgs {
+    #[command(flatten)]
+    pub(in crate::cli) directory: DirectoryArgs,
+    /// Name of the daemon whose plugins are meant, if the machine has several
+    #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
+    pub(in crate::cli) instance: Option<Instance>,
+}
+
+/// A daemon of this machine. It may be stopped.
+#[derive(Debug, Clone, Default)]
+pub(super) struct LocalDaemon {
+    /// `None` if it has no file, or one that another user controls.
+    pub(super) config: Option<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
+    /// User of the daemon, if this process is root and the daemon isn't.
+    pub(super) user: Option<String>,
+    /// Where the daemon answers, if it's running.
+    pub(super) address: Option<Address>,
+    pub(super) topologies: Vec<Topology>,
+    /// Its variables, each followed by a NUL. Only root can read them, and only while it runs.
+    environment: Option<String>,
+}
+
+impl DaemonArgs {
+    /// Returns the plugin directories of the daemon that has, or will have, this config file.
+    pub(in crate::cli) fn directories(&self, config: Option<&Path>) -> Result<Vec<PathBuf>> {
+        if !self.directory.is_default() {
+            return Ok(self.directory.plugins.clone());
+        }
+        Ok(self.find(config)?.0.directories)
+    }
+
+    /// Returns the plugins as `run` would see them, with the same pins and the same secrets hidden. Without `config`, the
+    /// daemon's own file applies.
+    pub(in crate::cli) fn registry(&self, config: Option<&Path>) -> Result<PluginRegistry> {
+        let (daemon, _) = self.find(config)?;
+        let is_default = self.directory.is_default();
+        let mut registry = registry(if is_default { &daemon.directories } else { &self.directory.plugins })?;
+        require_plugins(&registry, is_default)?;
+
+        if let Some(file) = config.or(daemon.config.as_deref()) {
+            match daemon.load(file) {
+                Ok(loaded) => loaded.config.apply_to(&mut registry, Some(file)),
+                Err(error) if config.is_some() => return Err(error),
+                // The user may be looking up options in order to fix that very file.
+                Err(_) => print_error(&format_args!(
+                    "warning: ignoring {}, which can't be read or has errors",
+                    file.display()
+                )),
+            }
+        }
+        Ok(registry)
+    }
+
+    /// Returns the daemon that the command is about, and all others.
+    ///
+    /// That's the daemon with the file `config` if there is one, and otherwise the one that `--instance` names.
+    pub(super) fn find(&self, config: Option<&Path>) -> Result<(LocalDaemon, Vec<LocalDaemon>)> {
+        let own = match std::env::var("CLUSTER_HOST_API") {
+            Ok(address) => address.parse()?,
+            Err(_) => Client::local(self.instance.as_ref()).address().clone(),
+        };
+        let mut daemons = running(&own)?;
+        if !self.directory.is_default() {
+            daemons.retain(|daemon| self.directory.plugins.iter().any(|directory| daemon.uses(directory)));
+        }
+
+        // A daemon that is stopped today has to start again too.
+        let (own_file, files) = self.usual_files();
+        for file in files {
+            if !daemons.iter().any(|daemon| daemon.has_config(&file)) {
+                daemons.push(self.stopped(Some(file)));
+            }
+        }
+
+        let by_config = |file: &Path| daemons.iter().position(|daemon| daemon.has_config(file));
+        let by_address = daemons
+            .iter()
+            .position(|daemon| daemon.config.is_some() && daemon.address.as_ref() == Some(&own));
+        let selected = match config.and_then(by_config).or(by_address).or_else(|| by_config(&own_file)) {
+            Some(index) => daemons.remove(index),
+            None => self.stopped(None),
+        };
+        Ok((selected, daemons))
+    }
+
+    /// Returns the config file that the selected daemon probably has, and all files that count as those of daemons.
+    fn usual_files(&self) -> (PathBuf, Vec<PathBuf>) {
+        let local = PathBuf::from("cluster.toml");
+        let mut files = vec![local.clone()];
+
+        // The systemd services use the plugins of the package, and not those that a user has in a home directory.
+        let is_packaged = self.directory.plugins.iter().any(|directory| directory.starts_with("/usr"));
+        if is_packaged || (self.directory.is_default() && Uid::effective().is_root()) {
+            files.extend(entries(SYSTEM_DIRECTORY.as_ref()));
+        }
+        files.retain(|file| file.exists() && file.extension() == Some("toml".as_ref()));
+
+        let name = self.instance.as_ref().map_or_else(|| "cluster".to_owned(), ToString::to_string);
+        let of_service = Path::new(SYSTEM_DIRECTORY).join(format!("{name}.toml"));
+        (if files.contains(&of_service) { of_service } else { local }, files)
+    }
+
+    fn stopped(&self, config: Option<PathBuf>) -> LocalDaemon {
+        let has_user = config.as_ref().is_some_and(|file| file.starts_with(SYSTEM_DIRECTORY))
+            && Uid::effective().is_root()
+            && matches!(User::from_name(SERVICE_USER), Ok(Some(_)));
+        let user = has_user.then(|| SERVICE_USER.to_owned());
+        LocalDaemon { config, directories: self.directory.plugins.clone(), user, ..LocalDaemon::default() }
+    }
+}
+
+impl LocalDaemon {
+    /// Returns the daemon's variable if possible, and otherwise that of this process.
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        let Some(all) = &self.environment else { return std::env::var(name).ok() };
+        all.split('\0').find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+    }
+
+    pub(super) fn load(&self, file: &Path) -> Result<LoadedConfig> {
+        load_plugin_settings(file, &|name| self.variable(name)).map_err(|errors| config_error(&errors))
+    }
+
+    pub(super) fn uses(&self, directory: &Path) -> bool {
+        self.directories.iter().any(|own| is_same_file(own, directory))
+    }
+
+    pub(super) fn has_config(&self, file: &Path) -> bool {
+        self.config.as_ref().is_some_and(|own| is_same_file(own, file))
+    }
+}
+
+/// Asks the daemon at `own`, and those at the default sockets of this user and of the systemd services.
+fn running(own: &Address) -> Result<Vec<LocalDaemon>> {
+    let mut sockets = Vec::new();
+    // A daemon at a port may run on another machine.
+    if let Address::Unix(socket) = own {
+        sockets.push(socket.clone());
+    }
+    for usual in [SERVICE_DIRECTORY.into(), default_socket(None)] {
+        for entry in entries(&usual.with_file_name("")) {
+            let is_ours =
+                entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"cluster-host"));
+            let socket = if entry.is_dir() { entry.join("cluster-host.sock") } else { entry };
+            if is_ours && !sockets.contains(&socket) {
+                sockets.push(socket);
+            }
+        }
+    }
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let answers = runtime.block_on(futures_util::future::join_all(sockets.into_iter().map(ask)));
+    Ok(answers.into_iter().flatten().collect())
+}
+
+async fn ask(socket: PathBuf) -> Option<LocalDaemon> {
+    let owner = UnixStream::connect(&socket).await.ok()?.peer_cred().ok()?;
+    let client = Client::new(Address::Unix(socket));
+    let daemon = client.daemon().await.ok()?;
+    let is_other_user = Uid::effective().is_root() && owner.uid() != 0;
+    Some(LocalDaemon {
+        config: daemon.config_file.map(PathBuf::from).filter(|file| is_trusted(file)),
+        directories: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
+        user: is_other_user.then(|| format!("{}:{}", owner.uid(), owner.gid())),
+        environment: owner.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/environ")).ok()),
+        address: Some(client.address().clone()),
+        topologies: client.topologies().await.ok()?.topologies,
+    })
+}
+
+/// Returns the paths in a directory, sorted. An unreadable directory has none.
+pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> =
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
+    paths.sort();
+    paths
+}
+
+/// Whether two paths lead to the same place. It needn't exist yet.
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
+    let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    resolve(one) == resolve(other)
+}

@@ -1,0 +1,20 @@
+//! Identity of the strategies and connectors that a plugin exports.
+
+use std::fmt;
+
+use cluster_sdk::ExportKind;
+
+/// Kind and name of a strategy or connector.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ExportId {
+    /// Strategy or connector.
+    pub kind: ExportKind,
+    /// Name in a configuration.
+    pub name: String,
+}
+
+impl fmt::Display for ExportId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
+}
