@@ -12,7 +12,8 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Reason, Result, Secret, View,
-    http::{HttpClient, HttpError, HttpOptions, Pagination, Response, StatusCode, Url},
+    http::{HttpClient, HttpError, HttpOptions, Pages, Pagination, Response, StatusCode, Url},
+    serde_json::{Map, Value},
 };
 use tokio::time::Instant;
 
@@ -23,7 +24,7 @@ use self::{
 pub use self::{next_page::NextPage, token::TokenConfig};
 use crate::{
     options::{interval_error, parser_options},
-    parser::{self, Mapping, ParsedNodes},
+    parser::{self, Mapping, ParseError, ParsedNodes},
     poll::{FetchError, KnownNodes},
 };
 
@@ -94,7 +95,7 @@ parser_options! {
         pub bearer: Option<Secret>,
         /// Source of a bearer token that expires: `url` or `command`. The source returns the token, or JSON
         /// with `access_token` and `expires_in`. The token is renewed after half of its lifetime, and after
-        /// the status 401. Not allowed together with `bearer`.
+        /// the status 401. If that fails, the old token is used until it expires. Not allowed together with `bearer`.
         #[serde(default, deserialize_with = "TokenConfig::deserialize_option")]
         pub token: Option<TokenConfig>,
         /// PEM file with the CA certificates for the server. Default: the certificates of the system.
@@ -209,11 +210,22 @@ impl Http {
                 result => return Ok(result?),
             }
         }
-        let token = match &mut self.token {
-            Some(source) => Some(source.renew(Instant::now()).await?),
-            None => None,
+        let Some(source) = &mut self.token else { return Ok(self.fetch_pages(None, nodes, ctx).await?) };
+
+        let now = Instant::now();
+        let failure = match source.renew(now).await {
+            Ok(token) => return Ok(self.fetch_pages(Some(&token), nodes, ctx).await?),
+            Err(failure) => failure,
         };
-        Ok(self.fetch_pages(token.as_ref(), nodes, ctx).await?)
+
+        // Renewal begins at half of the token's lifetime, so the old one is usually still good.
+        let Some(token) = source.unexpired(now) else { return Err(failure) };
+        match self.fetch_pages(Some(&token), nodes, ctx).await {
+            Err(error) if error.is_denied() => return Err(failure),
+            result => result?,
+        }
+        nodes.get_or_insert_default().warning = Some(failure.reason);
+        Ok(())
     }
 
     /// Adds the nodes of each page, up to the first page that fails.
@@ -227,34 +239,69 @@ impl Http {
         if let Some(token) = token {
             request = request.bearer(token);
         }
-        let mut last = None;
-        if let Some(query) = &mut self.blocking_query {
-            let page = query.send(request).await?;
-            self.add(last.insert(page), nodes, ctx)?;
+
+        let last = if let Some(query) = &mut self.blocking_query {
+            query.send(request).await?
         } else if let Some(pagination) = &self.pagination {
-            let mut pages = request.revalidated().pages(pagination.clone());
-            while let Some(page) = pages.next().await? {
-                self.add(last.insert(page), nodes, ctx)?;
-            }
+            return self.add_pages(request.revalidated().pages(pagination.clone()), nodes, ctx).await;
         } else {
-            let page = request.revalidated().send().await?;
-            self.add(last.insert(page), nodes, ctx)?;
-        }
-        last.zip(nodes.as_mut()).map_or(Ok(()), |(page, nodes)| check_last_page(&page, nodes))
+            request.revalidated().send().await?
+        };
+        self.add(&last, nodes, ctx).map_err(|error| last.unexpected(error.reason()))?;
+        check_last_page(&last, nodes)
     }
 
-    fn add(&self, page: &Response, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), HttpError> {
+    /// Any page of a filtered listing can be empty, and then Google's APIs omit its list, and Go writes `null`.
+    async fn add_pages(
+        &self,
+        mut pages: Pages,
+        nodes: &mut Option<ParsedNodes>,
+        ctx: &Context,
+    ) -> Result<(), HttpError> {
+        let mut previous = None;
+        let mut outcome = Ok(());
+        while let Some(page) = pages.next().await? {
+            // A missing list can only be an error on the last page, because any other has led to a further one.
+            outcome = match self.add(&page, nodes, ctx) {
+                Ok(()) => Ok(()),
+                Err(error @ ParseError::NoList(_, "nothing" | "null")) => match nodes {
+                    Some(nodes) if !has_new_keys(&page, previous.as_ref()) => {
+                        // The page that the previous one announced has been read.
+                        nodes.next_page = None;
+                        Ok(())
+                    }
+                    // A wrong `select` or an error with the status 200 must not remove any node.
+                    _ => Err(page.unexpected(error.reason())),
+                },
+                Err(error) => return Err(page.unexpected(error.reason())),
+            };
+            previous = Some(page);
+        }
+        outcome?;
+        previous.map_or(Ok(()), |last| check_last_page(&last, nodes))
+    }
+
+    fn add(&self, page: &Response, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), ParseError> {
         ctx.count("pages", 1);
         ctx.count("unchanged_pages", u64::from(page.is_unchanged()));
-        let parsed =
-            parser::parse_page(page.bytes(), &self.mapping).map_err(|err| page.unexpected(err.reason()))?;
+        let parsed = parser::parse_page(page.bytes(), &self.mapping)?;
         nodes.get_or_insert_default().extend(parsed);
         Ok(())
     }
 }
 
+/// Whether a page has a key that the previous one lacks, as an error message would.
+fn has_new_keys(page: &Response, previous: Option<&Response>) -> bool {
+    let keys = Response::json::<Map<String, Value>>;
+    match (keys(page), previous.map(keys)) {
+        (Ok(page), Some(Ok(previous))) => page.keys().any(|key| !previous.contains_key(key)),
+        _ => true,
+    }
+}
+
 /// Marks the list as partial and fails if the last page announces another page: `next` is missing or wrong.
-fn check_last_page(page: &Response, nodes: &mut ParsedNodes) -> Result<(), HttpError> {
+fn check_last_page(page: &Response, nodes: &mut Option<ParsedNodes>) -> Result<(), HttpError> {
+    let Some(nodes) = nodes else { return Ok(()) };
     let link = page.next_link().map(|_| "link");
     let nomad = page.header(NOMAD_NEXT).is_some_and(|token| !token.is_empty()).then_some(NOMAD_NEXT);
     let Some(place) = nodes.next_page.as_deref().or(link).or(nomad) else { return Ok(()) };

@@ -171,6 +171,36 @@ fn a_key_for_the_next_page_is_an_error_if_next_is_missing_or_wrong() {
     }
 }
 
+/// Google's APIs omit the list of an empty page, and any page of a filtered listing can be empty.
+#[test]
+fn a_page_without_items_is_empty_if_another_page_has_the_list() {
+    let start_with = |last: &'static str, select: &str| {
+        let server = Server::http(move |request| {
+            Reply::ok(match request.line.rsplit_once("page=").map(|(_, page)| page) {
+                None => r#"{ "nextPageToken": "2" }"#,
+                Some("2") => r#"{ "items": ["a@h"], "nextPageToken": "3" }"#,
+                Some("3") => r#"{ "items": null, "errors": [], "nextPageToken": "4" }"#,
+                Some("4") => r#"{ "items": ["b@h"], "nextPageToken": "5" }"#,
+                Some(_) => last,
+            })
+        });
+        let options = json!({ "select": select, "next": { "pointer": "/nextPageToken", "query": "page" } });
+        (start(&server, options), server)
+    };
+
+    let (host, _server) = start_with("{}", "$.items[*]");
+    assert_eq!(wait_names(&host, &["a@h", "b@h"]).completeness, Completeness::Complete);
+    assert_eq!(host.wait_for_status(|status| status.health == Health::Running).unwrap().reason, None);
+
+    for error in [r#"{ "message": "rate limit exceeded" }"#, r#"{ "items": "rate limit exceeded" }"#] {
+        let (host, _server) = start_with(error, "$.items[*]");
+        assert_eq!(wait_names(&host, &["a@h", "b@h"]).completeness, Completeness::Partial);
+    }
+
+    let (host, _server) = start_with("{}", "$.itmes[*]");
+    check_failure(&host, "GET ", "set select to the JSONPath of the items");
+}
+
 #[test]
 fn a_node_that_moves_to_the_next_page_is_no_conflict() {
     let server = Server::http(|request| {

@@ -59,6 +59,8 @@ pub(super) struct TokenSource {
 struct Token {
     secret: Secret,
     renew_at: Instant,
+    /// `None` if the source doesn't say. Then only the server knows.
+    expires_at: Option<Instant>,
 }
 
 impl TokenConfig {
@@ -120,9 +122,14 @@ impl TokenSource {
         self.current.as_ref().filter(|token| now < token.renew_at).map(|token| token.secret.clone())
     }
 
-    /// Discards the current token, and returns a new token.
+    /// Returns the last token, unless it's known to have expired.
+    pub(super) fn unexpired(&self, now: Instant) -> Option<Secret> {
+        let token = self.current.as_ref()?;
+        token.expires_at.is_none_or(|end| now < end).then(|| token.secret.clone())
+    }
+
+    /// Returns a new token. After a failure, the old one stays.
     pub(super) async fn renew(&mut self, now: Instant) -> Result<Secret, FetchError> {
-        self.current = None;
         match self.fetch(now).await {
             Ok(token) => Ok(self.current.insert(token).secret.clone()),
             Err(error) => Err(FetchError { reason: error.reason.context("cannot get a token"), ..error }),
@@ -191,7 +198,12 @@ impl Token {
         // Azure sends the number as a string.
         let seconds =
             json.get("expires_in").and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()));
-        let reuse = seconds.map_or(REUSE_DEFAULT, |seconds| Duration::from_secs(seconds) / 2);
-        Ok(Self { secret: Secret::inline(token), renew_at: requested_at + reuse.min(REUSE_MAX) })
+        let lifetime = seconds.map(Duration::from_secs);
+        let reuse = lifetime.map_or(REUSE_DEFAULT, |lifetime| lifetime / 2);
+        Ok(Self {
+            secret: Secret::inline(token),
+            renew_at: requested_at + reuse.min(REUSE_MAX),
+            expires_at: lifetime.and_then(|lifetime| requested_at.checked_add(lifetime)),
+        })
     }
 }

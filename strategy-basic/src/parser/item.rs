@@ -63,6 +63,14 @@ pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<Nod
     describe(Node::new(name.clone()), item, mapping).map_err(|error| (Some(name), error))
 }
 
+/// Whether an item has failed only because it isn't ready, and still lacks a value for its name or its port.
+pub(super) fn is_pending(item: &Value, error: &ItemError, mapping: &Mapping) -> bool {
+    matches!(
+        error,
+        ItemError::Unnamed(UnnamedError::Missing { .. }) | ItemError::Missing { .. } | ItemError::Port(..)
+    ) && matches!(is_ready(item, mapping), Ok(false))
+}
+
 fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     let name = match (item, &mapping.name) {
         (Value::Object(_) | Value::String(_), Some(template)) => return Ok(template.name(item)?),

@@ -67,6 +67,8 @@ pub(crate) struct ParsedNodes {
     pub(crate) is_partial: bool,
     /// Key with which the last page announces another page.
     pub(crate) next_page: Option<String>,
+    /// A problem that didn't keep the list from being read.
+    pub(crate) warning: Option<Reason>,
     /// Nodes of invalid items that have a name: as they were last reported, or else not ready.
     invalid: Vec<Node>,
     /// Errors of the first invalid items.
@@ -192,7 +194,7 @@ impl ParsedNodes {
             Reason::new(format!("no item has the field `{field}`"))
                 .with_help("correct or remove the field in the option addresses or attributes")
         });
-        Reason::join(partial.into_iter().chain(unused))
+        Reason::join(partial.into_iter().chain(self.warning.clone()).chain(unused))
     }
 
     fn add_error(&mut self, index: usize, error: &ItemError) {
@@ -262,6 +264,10 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         found.note_fields(item, mapping);
         match item::parse(item, mapping) {
             Ok(node) => found.nodes.push(node),
+            // A machine that is still starting is listed before it has an address.
+            Err((name, error)) if item::is_pending(item, &error, mapping) => {
+                found.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
+            }
             Err((name, error)) => {
                 found.add_error(index, &error);
                 found.invalid.extend(name.map(|name| Node::new(name).with_not_ready()));

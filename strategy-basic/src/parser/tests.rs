@@ -157,6 +157,17 @@ fn a_node_is_ready_if_all_fields_have_their_values() {
 }
 
 #[test]
+fn an_item_that_is_not_ready_may_lack_its_address() {
+    let items =
+        r#"[{ "up": true, "ip": "h", "port": 1 }, { "up": false }, { "up": false, "ip": "i", "port": 0 }]"#;
+    let options = || json!({ "name_template": "a@{ip}", "port": "port", "ready": { "up": true } });
+    check(items, options(), &["a@h h:1", "a@i (not ready)"]);
+
+    let (_, errors) = shown(r#"[{ "up": true }]"#, options()).unwrap();
+    assert!(errors.unwrap().contains("no value for `ip`"));
+}
+
+#[test]
 fn a_misspelled_field_does_not_make_a_node_ready() {
     for field in ["cheks[*].up", "checks[*].upp", "name[*]"] {
         let items = r#"[{ "name": "a@h", "checks": [{ "up": false }] }]"#;

@@ -62,6 +62,50 @@ fn replaces_a_refused_token_without_a_failed_lookup() {
     assert!(!issuer.requests()[0].headers.contains_key("x-api"));
 }
 
+/// The issuer answers only once.
+#[test]
+fn a_failed_renewal_matters_only_once_the_token_is_no_longer_valid() {
+    let is_revoked = std::sync::Arc::new(AtomicUsize::new(0));
+    let revoked = std::sync::Arc::clone(&is_revoked);
+    let requests = AtomicUsize::new(0);
+    let api = Server::http(move |_| {
+        // A single 401 makes the strategy renew its token early.
+        let is_refused = requests.fetch_add(1, Ordering::Relaxed) == 1 || revoked.load(Ordering::Relaxed) > 0;
+        if is_refused { Reply::new(401, "") } else { Reply::ok("a@h") }
+    });
+    let issued = AtomicUsize::new(0);
+    let issuer = Server::http(move |_| match issued.fetch_add(1, Ordering::Relaxed) {
+        0 => Reply::ok(r#"{ "access_token": "hunter2", "expires_in": 3600 }"#),
+        _ => Reply::new(400, ""),
+    });
+
+    let host = start(&api, &json!({ "url": issuer.url("/") }));
+    for _ in 0..3 {
+        assert_eq!(names(&view(&host)), ["a@h"]);
+    }
+    let statuses = host.statuses();
+    assert!(statuses.iter().all(|status| status.health != Health::Degraded), "{statuses:?}");
+    assert!(
+        statuses.iter().filter_map(|it| it.reason.as_ref()).any(|it| text(it).contains("cannot get a token"))
+    );
+
+    is_revoked.store(1, Ordering::Relaxed);
+    let status = host.wait_for_status(|status| status.health == Health::Degraded).unwrap();
+    assert!(text(&status.reason.unwrap()).starts_with("cannot get a token"));
+}
+
+#[tokio::test]
+async fn a_token_is_kept_until_it_expires() {
+    let output = r#"{ "access_token": "hunter2", "expires_in": 600 }"#;
+    let config = config::parse(json!({ "command": ["echo", output] })).unwrap();
+    let mut source = TokenSource::new(config, HttpOptions::default());
+    let now = Instant::now();
+    source.renew(now).await.unwrap();
+
+    assert_eq!(source.unexpired(now + Duration::from_secs(599)), Some(Secret::inline("hunter2")));
+    assert_eq!(source.unexpired(now + Duration::from_secs(600)), None);
+}
+
 #[test]
 fn a_refusal_shows_neither_the_token_nor_the_form() {
     let echo = Server::http(|request| {
