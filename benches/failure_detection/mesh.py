@@ -25,7 +25,7 @@ STOP_SECONDS_MAX = 10
 # Time in which no connection may be lost after the mesh is complete. `global` needs a few round trips.
 QUIET_SECONDS = 0.7
 
-# At `time`, Erlang on `observer` sent `nodedown` for `subject`.
+# At `time`, Erlang on `observer` sent `nodedown` for `subject`, or the package sent `node_down`.
 Loss = namedtuple("Loss", "time observer subject")
 
 
@@ -41,6 +41,8 @@ class Variant:
     message_bytes: int = 100
     # Whether the source is a DNS server instead of gossip.
     has_dns: bool = False
+    # Whether a strategy for libcluster queries that server, instead of the built-in one.
+    has_custom_strategy: bool = False
 
 
 def build(directory, program):
@@ -50,7 +52,7 @@ def build(directory, program):
     (private / "plugins").mkdir(parents=True)
     shutil.copy(program, private / "cluster-host")
     shutil.copy(ROOT / "elixir/src/cluster_host.app.src", modules / "cluster_host.app")
-    subprocess.run(["erlc", "-o", modules, HERE / "netsplit_node.erl", *(ROOT / "elixir/src").glob("*.erl")], check=True)
+    subprocess.run(["erlc", "-o", modules, *HERE.glob("*.erl"), *(ROOT / "elixir/src").glob("*.erl")], check=True)
     names = ",".join(f"{kind}:{address(node)}" for node in range(20) for kind in ("IP", "DNS"))
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split()
     extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={names}"]
@@ -71,6 +73,7 @@ class Mesh:
         self.network = Network(variant.size + variant.has_dns)
         self.dns = NameServer(self.network, variant.size, directory) if variant.has_dns else None
         self.processes, self.replies, self.losses, self.lines = {}, {}, [], []
+        self.reports = []
         self.requests = itertools.count()
         for node, machine in enumerate(self.network.machines):
             machine.run_nft("add table ip lab", "add chain ip lab faults { type filter hook input priority 0; }")
@@ -95,6 +98,8 @@ class Mesh:
         threading.Thread(target=self.read, args=(node, process), daemon=True).start()
         gossip = "[{topologies, [{lab, [{strategy, authenticated_gossip}]}]}]"
         source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]' if self.dns else gossip
+        if self.variant.has_custom_strategy:
+            source = f"""[{{topologies, [{{lab, [{{strategy, 'Elixir.Netsplit.Strategy'}}, {{config, [{{query, "{QUERY}"}}]}}]}}]}}]"""
         joins = {
             "guarded": f"join([{{disconnect_after, {self.variant.disconnect_after}}}], {source})",
             "unguarded": f"join(true, {source})",
@@ -125,6 +130,8 @@ class Mesh:
                     continue
                 case ["nodedown", name, _] if name in self.names:
                     self.losses.append(Loss(now(), node, self.names.index(name)))
+                case ["node_down", name] if name in self.names:
+                    self.reports.append(Loss(now(), node, self.names.index(name)))
             self.lines.append(line)
             self.note(f"n{node} {line.rstrip()}")
 

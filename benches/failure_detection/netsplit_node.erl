@@ -1,5 +1,5 @@
 %% An Erlang node of netsplits.py. It evaluates each line `ID EXPRESSIONS` of its standard input, and prints
-%% `reply ID RESULT`. It also prints `nodedown NODE REASON`.
+%% `reply ID RESULT`. It also prints `nodedown NODE REASON` for Erlang's message, and `node_down NODE` for the package's.
 -module(netsplit_node).
 -export([main/0, join/2, is_member/1, join_without_package/1, send/2, is_complete/1, uses_global/0, daemon/0]).
 
@@ -28,6 +28,7 @@ evaluate(Text) ->
 print_losses() ->
     receive
         {nodedown, Node, Info} -> io:format(user, "nodedown ~s ~0tp~n", [Node, Info]);
+        {cluster_host, #{type := node_down, node := Node}} -> io:format(user, "node_down ~s~n", [Node]);
         _ -> ok
     end,
     print_losses().
@@ -36,6 +37,7 @@ print_losses() ->
 join(Detector, Source) ->
     ok = application:set_env([{cluster_host, [{failure_detector, Detector} | Source]}], [{persistent, true}]),
     {ok, _} = application:ensure_all_started(cluster_host),
+    spawn(fun() -> cluster_host:subscribe(), print_losses() end),
     true.
 
 %% Returns whether a node is a member.

@@ -26,9 +26,11 @@ from setups import DETECTOR_PORT, ROOT
 # Erlang's tick needs at least 45 s.
 CLOSING_SECONDS_MAX = 30
 HEALING_SECONDS_MAX = 100
-# Goal for the time until `nodedown`, as a ratio to the death of a listed node. A median needs several runs.
+# Goal for the times until `node_down` and `nodedown`, as a ratio to the death of a listed node. A median needs several runs.
 CLOSING_RATIO_MAX = 1.25
 RATIO_RUNS_MIN = 3
+# `node_down` takes about a second, so the phase of the pings weighs more, and its median needs more runs.
+REPORT_RATIO_RUNS_MIN = 12
 PRINTED_LOG_BYTES_MAX = 12_000
 # The headers of IPv4 and TCP, with timestamps.
 ACKNOWLEDGEMENT_BYTES = 52
@@ -39,7 +41,10 @@ VARIANTS = {
     "delay": Variant("Round trips of 80 to 120 ms", delay=(0.04, 0.06)),
     "large": Variant("20 nodes", size=20),
     "dns": Variant("DNS, `disconnect_after: 3_000`", disconnect_after=3000, has_dns=True),
+    "custom": Variant("The same, with a custom strategy", disconnect_after=3000, has_dns=True, has_custom_strategy=True),
 }
+# The faults in which it matters who lists the nodes, and who connects them again.
+CUSTOM_STRATEGY_FAULTS = ["death", "outage", "split", "restart", "drained_death", "dropped_machine"]
 FAULTS = {}
 
 
@@ -61,7 +66,7 @@ class Run:
         self.mesh = mesh
         self.candidates = random.sample(mesh.nodes, len(mesh.nodes))
         self.victims, self.problems = [], []
-        self.closing_seconds = None
+        self.closing_seconds = self.report_seconds = None
         # Time until the vote, if the machine is cut off.
         self.vote_seconds = 1.1 + mesh.variant.disconnect_after / 1000
 
@@ -80,13 +85,17 @@ class Run:
 
     @contextmanager
     def outage_of(self, victim):
-        """Cuts off a machine. After the block, it measures the time until the last healthy node has `nodedown`."""
+        """Cuts off a machine. After the block, it measures the time until the last healthy node has `nodedown`, and `node_down`."""
         self.mesh.isolate([victim])
         began = now()
         yield
         self.await_closing()
         times = [loss.time for loss in self.mesh.losses if loss.subject == victim and loss.observer in self.healthy]
         self.closing_seconds = max(times, default=now()) - began
+        reports = [report for report in self.mesh.reports if report.subject == victim and report.time > began]
+        first_reports = {report.observer: report.time for report in reversed(reports)}
+        if all(node in first_reports for node in self.healthy):
+            self.report_seconds = max(first_reports[node] for node in self.healthy) - began
 
     def kill_machine(self, victim):
         with self.outage_of(victim):
@@ -138,6 +147,8 @@ def sleep(seconds_min, seconds_max):
 @fault("A machine dies, and starts again")
 def death(run):
     run.kill_machine(*(victims := run.take()))
+    if run.mesh.variant.has_custom_strategy and not run.report_seconds:
+        run.problems.append("a healthy node has no `node_down`")
     # An open socket would deliver its data after an outage. OTP 29.0.1 keeps that of TLS for some seconds.
     [process] = run.mesh.process_ids(run.healthy[0], with_daemon=False)
     sockets = f"nsenter -t {process} -n ss -Htn state established dst 10.9.0.{victims[0] + 1} and sport != 7950 and dport != 7950"
@@ -349,7 +360,8 @@ def main():
             records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
     for key, labels in (("fault", FAULTS), ("variant", VARIANTS)):
         print(table(records, key, labels))
-    is_late = print_closing_times([record for record in records if VARIANTS[record["variant"]].has_dns])
+    is_late = print_closing_times([record for record in records if record["variant"] == "dns"])
+    is_late |= print_strategy_times([record for record in records if record["fault"] == "death"])
     failed = [record for record in records if record["problems"]]
     for record in failed:
         print(f"---- {record['fault']} ({record['variant']}): {'; '.join(record['problems'])}\n{record['log']}")
@@ -378,6 +390,8 @@ def run_series(options, variant, index, directory):
     with (options.logs / f"{index}-{variant}.log").open("w", buffering=1) as log:
         mesh = Mesh(VARIANTS[variant], directory, log)
         usual = [name for name in FAULTS if name == "death" or FAULTS[name].needs_dns == mesh.variant.has_dns]
+        if mesh.variant.has_custom_strategy:
+            usual = CUSTOM_STRATEGY_FAULTS
         for name in (options.faults or usual) * options.runs:
             if not mesh.processes:
                 form(mesh)
@@ -416,7 +430,8 @@ def run_fault(mesh, name):
     has_closed = mesh.has_lost(run.healthy, run.victims)
     healing = complete_at - ended if complete_at and has_closed else None
     log = problems and Path(mesh.log.name).read_bytes()[log_start:][:PRINTED_LOG_BYTES_MAX].decode(errors="replace")
-    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, healing=healing, closing=run.closing_seconds, log=log)
+    times = dict(healing=healing, closing=run.closing_seconds, report=run.report_seconds)
+    return dict(fault=name, problems=problems, is_hurt=is_hurt, has_closed=has_closed, log=log, **times)
 
 
 def print_closing_times(records):
@@ -434,6 +449,23 @@ def print_closing_times(records):
         is_late |= is_missed and len(times) >= RATIO_RUNS_MIN
         ratio = f"{median(times) / plain:.2f}" + " **MISSED**" * is_missed
         print(f"| {function.label} | {len(times)} | {median(times):.1f} s, {max(times):.1f} s | {ratio} |")
+    return is_late
+
+
+def print_strategy_times(deaths):
+    """Compares a custom strategy with the built-in one, which ran at the same time. Returns whether it misses the goal."""
+    is_late, rows = False, []
+    for message, field, runs_min in (("node_down", "report", REPORT_RATIO_RUNS_MIN), ("nodedown", "closing", RATIO_RUNS_MIN)):
+        built_in, custom = ([it[field] for it in deaths if it["variant"] == name and it[field]] for name in ("dns", "custom"))
+        if not built_in or not custom:
+            return False
+        ratio = median(custom) / median(built_in)
+        is_missed = ratio > CLOSING_RATIO_MAX
+        is_late |= is_missed and len(custom) >= runs_min
+        cells = [f"{median(times):.2f} s, {max(times):.2f} s" for times in (built_in, custom)]
+        rows.append(f"| `{message}` | {len(custom)} | {' | '.join(cells)} | {ratio:.2f}{' **MISSED**' * is_missed} |")
+    print("\n| A machine dies | Runs | Built-in strategy: median, worst | Custom strategy: median, worst | Ratio of the medians |")
+    print("|---|---|---|---|---|", *rows, sep="\n")
     return is_late
 
 

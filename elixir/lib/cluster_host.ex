@@ -14,13 +14,17 @@ defmodule ClusterHost do
       {ClusterHost, [topologies, [name: Shop.Cluster]]}
       {ClusterHost, query: "shop.internal"}
 
-  Each form accepts the options below. A node without a name, or with `query: :ignore`, is a cluster of one.
+  Each form accepts the options below. A node without a name is a cluster of one. With `query: :ignore`, a node discovers
+  nobody, but still runs its failure detector if it has a name.
+
+  ## Options
 
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
-  | `start_timeout` | Longest wait for the first connection attempts, in milliseconds. Default: 10000. With 0, the start does not wait. |
+  | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
+  | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Directory of plugin files. On Linux, build the release with `CLUSTER_HOST_LINKING=dynamic`. Default: none; without a program in this package, that of the installed program. |
 
@@ -28,7 +32,67 @@ defmodule ClusterHost do
   `failure_detector`, and the start waits for the learned members too.
 
   Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
+
+  ## The price of `disconnect_after`
+
+  > #### A short outage becomes a real netsplit {: .warning}
+  >
+  > With `disconnect_after: 3_000`, both sides of a 5 s outage carry on alone until they are connected again.
+  > If you can't afford that, use `failure_detector: true`, which closes no connection.
+
+  | If you use | What can happen | Remedy |
+  |---|---|---|
+  | Global singletons, such as Highlander | Both sides run a copy, and `:global` later stops one of each. Four of these restarts exceed a supervisor's default limit, and take down the node. | Give the singletons their own supervisor, with `max_restarts: 100`. |
+  | `Phoenix.Presence` | A lost heartbeat makes live users leave and rejoin. | Send heartbeats more often: `max_silent_periods: 3, down_period: 30_000`. |
+  | `Oban.Peers.Global` | There are two leaders for a while. | Use Oban's default peer, which elects its leader in the database. |
+  | Mnesia, `kernel.distributed` | They stay split. | Don't set the option. |
+
+  [Dead machines](dead-machines.md#what-recovers) has the measurements and the other libraries.
+
+  ## Telemetry
+
+  If your application depends on `:telemetry`, these events are emitted. Each one also has the measurement `:system_time`.
+
+  | Event | When | Measurements | Metadata |
+  |---|---|---|---|
+  | `[:cluster_host, type]`, for each `t:event_type/0` | A member changes. | | `t:event/0` |
+  | `[:cluster_host, :members]` | Every second. | `:total`, `:up`, `:down`, `:discovered`, `:leaving` | the instance's `:name`, by default `:cluster_host` |
+  | `[:cluster_host, :disconnect_status]` | The result of `disconnect_status/1` changes. | the number of `:obstacles` | `t:disconnect_status/0` |
+
+  To chart the cluster's size in LiveDashboard, add `last_value("cluster_host.members.up")` to your metrics.
   """
+
+  @typedoc "An option of `start_link/1`. Any other key belongs to `cluster-host`'s configuration file, or to dns_cluster."
+  @type option ::
+          {:topologies, [{atom(), topology()}]}
+          | {:query, query() | [query()] | :ignore}
+          | {:name, atom() | {:global, term()} | {:via, module(), term()}}
+          | {:failure_detector, boolean() | [failure_detector_option()]}
+          | {:readiness, boolean()}
+          | {:start_timeout, non_neg_integer()}
+          | {:program, Path.t()}
+          | {:plugin_directory, Path.t()}
+          | {atom(), term()}
+
+  @typedoc "A topology in libcluster's format. The strategy is a built-in one, or any `Cluster.Strategy` module."
+  @type topology :: [
+          {:strategy, String.t() | atom()}
+          | {:config, keyword() | map()}
+          | {:connect | :disconnect | :list_nodes, {module(), atom(), list()}}
+          | {:seeds, boolean()}
+          | {atom(), term()}
+        ]
+
+  @typedoc "A DNS name that lists the nodes, with their basename if it differs from this node's."
+  @type query :: String.t() | {basename :: String.t(), String.t()}
+
+  @typedoc "An option of the failure detector. Times are in milliseconds, or text such as `\"3s\"`."
+  @type failure_detector_option ::
+          {:disconnect_after, non_neg_integer() | String.t() | nil}
+          | {:timeout, pos_integer() | String.t()}
+          | {:port, :inet.port_number()}
+          | {:secret, String.t() | [String.t()]}
+          | {atom(), term()}
 
   @typedoc "The option `name` of `start_link/1`, or the process that it returns."
   @type instance :: Supervisor.supervisor()
@@ -40,19 +104,43 @@ defmodule ClusterHost do
           optional(atom()) => term()
         }
 
+  @typedoc "What happened to a member. Later versions may add types, so give each subscriber a catch-all clause."
+  @type event_type :: :node_discovered | :node_up | :node_down | :node_updated | :node_left | :connect_failed
+
+  @typedoc "A change to a member. `member` is its state afterwards, or `nil` if it was removed."
+  @type event :: %{
+          required(:type) => event_type(),
+          required(:node) => node(),
+          required(:member) => member() | nil,
+          required(:reason) => String.t() | nil,
+          optional(:reason_code) => atom(),
+          optional(atom()) => term()
+        }
+
+  @typedoc "Whether `disconnect_after` is in effect, and which nodes prevent it."
+  @type disconnect_status :: %{
+          status: :off | :in_effect | :prevented,
+          obstacles: [%{node: node(), reason_code: atom(), reason: String.t(), help: String.t()}]
+        }
+
   @doc "Returns a child specification for a supervisor."
+  @spec child_spec([option()] | list() | map()) :: Supervisor.child_spec()
   def child_spec(options) do
     %{start: {_, :start_link, arguments}} = spec = :cluster_host.child_spec(options)
     %{spec | id: __MODULE__, start: {__MODULE__, :start_link, arguments}}
   end
 
   @doc """
-  Starts the cluster. Returns when each topology has its first answer, and each node in it was connected or could not be reached.
+  Starts the cluster.
+
+  It returns once each topology has its first answer, each node was connected or could not be reached, and `:global` has
+  synchronized. So the next child sees the cluster's global names, and won't start a second copy of a singleton.
+  After `start_timeout`, it logs a warning and returns anyway.
 
   A wrong configuration is an `ArgumentError`, also on a node without a name. If `cluster-host` cannot run on this system, the start
   of a node with a name is a `RuntimeError`, and a node without a name starts.
   """
-  @spec start_link(keyword() | list() | map()) :: Supervisor.on_start()
+  @spec start_link([option()] | list() | map()) :: Supervisor.on_start()
   def start_link(options) do
     case :cluster_host.start_link(options) do
       {:error, {:invalid_configuration, text}} ->
@@ -74,7 +162,20 @@ defmodule ClusterHost do
   defdelegate members(instance \\ :cluster_host), to: :cluster_host
 
   @doc """
-  Sends an event to the calling process whenever a member changes:
+  Returns the nodes that are ready for requests, in sorted order. This node is among them if it is ready.
+
+  It reads an ETS table and calls no process, so you can use it on every request. It raises unless `ClusterHost` is running
+  with `readiness: true`. `ClusterHost.Ready` explains which nodes are ready.
+  """
+  @spec ready_nodes() :: [node()]
+  def ready_nodes do
+    :cluster_host.ready_nodes()
+  catch
+    :error, {:no_readiness, text} -> raise text
+  end
+
+  @doc """
+  Sends an `t:event/0` to the calling process whenever a member changes:
 
       {:cluster_host, %{type: :node_up, node: :"shop@10.0.0.2", member: %{state: :up, ...}, reason: nil, ...}}
 
@@ -94,6 +195,9 @@ defmodule ClusterHost do
 
   @doc """
   Announces that this node is about to end. The other nodes show it as `:leaving`. Existing connections stay, and no new ones are made.
+
+  That takes gossip, a registry such as `postgres`, or the failure detector. With `readiness: true`, the node also leaves
+  everyone's `ready_nodes/0`, whatever the strategy.
   """
   @spec drain(instance()) :: :ok | {:error, String.t()}
   defdelegate drain(instance \\ :cluster_host), to: :cluster_host
@@ -118,7 +222,7 @@ defmodule ClusterHost do
   `status` is `:in_effect`, `:prevented`, or `:off` without the option. The result is up to a second old.
   Each change is also the telemetry event `[:cluster_host, :disconnect_status]`.
   """
-  @spec disconnect_status(instance()) :: :cluster_host_guard_status.status()
+  @spec disconnect_status(instance()) :: disconnect_status()
   defdelegate disconnect_status(instance \\ :cluster_host), to: :cluster_host
 
   @doc "Returns a text that explains why a node is, or is not, connected."

@@ -9,7 +9,7 @@
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
 -export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
--export([disconnect_status/0, disconnect_status/1]).
+-export([disconnect_status/0, disconnect_status/1, ready_nodes/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
 -export_type([options/0, member/0, event/0]).
 
@@ -52,8 +52,9 @@
     continued :: integer() | undefined,
     %% Running requests by their processes.
     requests = #{} :: #{pid() => map()},
-    %% Members that may be paused, because their connection was lost or the last attempt got no answer.
-    suspects = #{} :: #{binary() => true},
+    %% What the next attempt to connect a member has to know. `true` means that the member may be paused, because its
+    %% connection was lost or the last attempt got no answer.
+    setbacks = #{} :: #{binary() => true | cluster_host_connector:refusal()},
     %% Members that stopped in an orderly way, and have not connected since.
     stopped = #{} :: #{binary() => true},
     telemetry :: pid(),
@@ -149,6 +150,11 @@ disconnect_status() ->
 -spec disconnect_status(instance()) -> cluster_host_guard_status:status().
 disconnect_status(Instance) ->
     gen_server:call(cluster_host_instance:server(Instance), disconnect_status).
+
+%% Returns the nodes that are ready for requests, in sorted order. It needs the option `readiness`, and calls no process.
+-spec ready_nodes() -> [node()].
+ready_nodes() ->
+    cluster_host_readiness:ready_nodes().
 
 -spec drain() -> ok | {error, binary()}.
 drain() ->
@@ -251,6 +257,7 @@ handle_info({'EXIT', Pid, Reason}, #state{requests = Requests} = State) when is_
     {noreply, finish_request(Pid, #{error => Error}, State)};
 handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
+    report_counts(State),
     Ticked = State#state{ticked = erlang:monotonic_time(millisecond), continued = continued(State)},
     {noreply, watch(follow_environment(renew_guard(Ticked)))};
 %% The distribution was started or stopped, so this node has another name.
@@ -274,7 +281,7 @@ handle_info({nodedown, Node, Info}, State) ->
         {ok, #{<<"state">> := Seen}} when Seen =/= <<"down">> -> cluster_host_visitors:log(Node, State#state.members);
         _ -> ok
     end,
-    {noreply, set_suspect(atom_to_binary(Node, utf8), true, State)};
+    {noreply, set_setback(atom_to_binary(Node, utf8), true, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
 handle_info(_, State) ->
@@ -311,6 +318,14 @@ correct(Members, #state{functions = Hidden}) ->
         (Member) -> Member
     end,
     lists:map(Correct, Members).
+
+%% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
+report_counts(#state{members = Members, options = Options, telemetry = Telemetry}) ->
+    States = [MemberState || #{<<"state">> := MemberState} <- maps:values(Members)],
+    Count = fun(Name) -> length([same || MemberState <- States, MemberState =:= atom_to_binary(Name, utf8)]) end,
+    Counts = maps:from_list([{Name, Count(Name)} || Name <- [discovered, up, down, leaving]]),
+    Instance = maps:get(name, cluster_host_secret:reveal(Options), ?MODULE),
+    cluster_host_telemetry:notify(Telemetry, members, Counts#{total => length(States)}, #{name => Instance}).
 
 is_alone(#state{options = Options}) ->
     cluster_host_config:is_alone(cluster_host_secret:reveal(Options)).
@@ -488,7 +503,8 @@ handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
     end;
 handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) ->
     Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
-    {Server, Marked} = {self(), Request#{suspect => is_suspect(maps:get(<<"node">>, Request, nil), State)}},
+    Server = self(),
+    Marked = with_setback(Request, State),
     Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
     State#state{requests = Requests#{Pid => Request}};
 handle_message(_, State) ->
@@ -506,8 +522,9 @@ handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{membe
 finish_request(Pid, Result, State) ->
     case maps:take(Pid, State#state.requests) of
         {#{<<"id">> := Id} = Request, Requests} ->
-            send((maps:remove(suspect, Result))#{type => result, id => Id}, State),
-            set_suspect(maps:get(<<"node">>, Request, nil), is_map_key(suspect, Result), State#state{requests = Requests});
+            send((maps:without([suspect, refusal], Result))#{type => result, id => Id}, State),
+            Setback = maps:get(refusal, Result, is_map_key(suspect, Result)),
+            set_setback(maps:get(<<"node">>, Request, nil), Setback, State#state{requests = Requests});
         %% The request was cancelled.
         error ->
             State
@@ -515,17 +532,21 @@ finish_request(Pid, Result, State) ->
 
 %% Forgets how the last connection of a node ended.
 forget(Node, #state{stopped = Stopped} = State) ->
-    set_suspect(Node, false, State#state{stopped = maps:remove(Node, Stopped)}).
+    set_setback(Node, false, State#state{stopped = maps:remove(Node, Stopped)}).
 
-set_suspect(Node, true, #state{members = Members, suspects = Suspects} = State) when is_map_key(Node, Members) ->
-    State#state{suspects = Suspects#{Node => true}};
-set_suspect(Node, _, #state{suspects = Suspects} = State) ->
-    State#state{suspects = maps:remove(Node, Suspects)}.
+set_setback(Node, Setback, #state{members = Members, setbacks = Setbacks} = State) when Setback =/= false, is_map_key(Node, Members) ->
+    State#state{setbacks = Setbacks#{Node => Setback}};
+set_setback(Node, _, #state{setbacks = Setbacks} = State) ->
+    State#state{setbacks = maps:remove(Node, Setbacks)}.
 
-%% Whether a node, or this node, may have just continued after a pause.
-is_suspect(Node, #state{suspects = Suspects} = State) ->
+%% Tells the connector whether either node may have just continued after a pause, and whether the other one has refused us.
+with_setback(Request, #state{setbacks = Setbacks} = State) ->
     Continued = continued(State),
-    is_map_key(Node, Suspects) orelse is_integer(Continued) andalso erlang:monotonic_time(millisecond) - Continued < ?TICK_MS.
+    HasContinued = is_integer(Continued) andalso erlang:monotonic_time(millisecond) - Continued < ?TICK_MS,
+    case maps:get(maps:get(<<"node">>, Request, nil), Setbacks, false) of
+        IsSuspect when is_boolean(IsSuspect) -> Request#{suspect => IsSuspect orelse HasContinued};
+        Refusal -> Request#{suspect => HasContinued, refusal => Refusal}
+    end.
 
 %% Returns when this node last continued after a pause. If the next tick is overdue, that is now.
 continued(#state{ticked = Ticked, continued = Continued}) ->

@@ -3,7 +3,7 @@
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
 -export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1]).
--export([has_source/1, in_use/1]).
+-export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1, supervisor_options/0]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -17,8 +17,9 @@
     topology => map(),
     name => binary(),
     optional => [path()],
-    %% The topology for the supervisor of libcluster.
+    %% The topology for the supervisor of libcluster, and the directory in which its source lists the nodes.
     delegated => term(),
+    directory => binary(),
     warnings => [unicode:chardata()]
 }.
 
@@ -30,8 +31,14 @@
     disconnect => {erlang, disconnect_node, []},
     list_nodes => {erlang, nodes, [connected]}
 }).
+%% The functions in libcluster's original README, with their successors. OTP has removed the first one, and the second
+%% is the undocumented implementation of its successor.
+-define(RENAMED_FUNCTIONS, #{
+    {net_kernel, connect, []} => {net_kernel, connect_node, []},
+    {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
+}).
 %% Options of this package, which cluster-host does not receive.
--define(OWN_OPTIONS, [name, program, plugin_directory, start_timeout, start_cookie]).
+-define(OWN_OPTIONS, [name, program, plugin_directory, readiness, start_timeout, start_cookie, source_prefix]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options whose loss would stay unnoticed until a machine dies.
@@ -55,7 +62,11 @@ options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
     is_map_key(topologies, Options) andalso invalid([topologies], "is given twice; keep only the first argument", []),
     options(Options#{topologies => Topologies});
 options(Argument) ->
-    Defaults = #{start_timeout => ?START_TIMEOUT_MS, start_cookie => erlang:get_cookie()},
+    Defaults = #{
+        start_timeout => ?START_TIMEOUT_MS,
+        start_cookie => erlang:get_cookie(),
+        source_prefix => cluster_host_source:directory_prefix()
+    },
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
@@ -80,12 +91,19 @@ check_option(disconnect_after, _) ->
     misplaced([disconnect_after]);
 check_option(start_timeout, Timeout) when not is_integer(Timeout); Timeout < 0 ->
     invalid([start_timeout], "expected a number of milliseconds", []);
+check_option(readiness, Value) when not is_boolean(Value) ->
+    invalid([readiness], "expected true or false", []);
 check_option(name, Name) when not is_atom(Name), not is_tuple(Name) ->
     invalid([name], "expected an atom, such as Shop.Cluster", []);
 check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
     is_text(Path) orelse io_lib:printable_unicode_list(Path) orelse invalid([Key], "expected a path as a string", []);
 check_option(_, _) ->
     true.
+
+%% Returns the options of `Cluster.Supervisor` that are not ours.
+-spec supervisor_options() -> [atom()].
+supervisor_options() ->
+    [name | ?SUPERVISOR_OPTIONS].
 
 %% Returns whether an application environment starts a cluster.
 -spec has_source([{atom(), term()}]) -> boolean().
@@ -95,15 +113,21 @@ has_source(Environment) ->
 %% Returns whether the node is a cluster of one, as in tests and development. `options/1` removes each other `query`.
 -spec is_alone(map()) -> boolean().
 is_alone(Options) ->
-    not is_alive() orelse is_map_key(query, Options).
+    not is_alive() orelse is_map_key(query, Options) andalso failure_detector(Options) =:= nil.
 
 %% Returns the options that apply now. A cluster of one opens no socket, and runs no check or hook.
 -spec in_use(map()) -> map().
 in_use(Options) ->
     case is_alone(Options) of
-        true -> (maps:with(?OWN_OPTIONS, Options))#{node => maps:remove(check, table([node], maps:get(node, Options, [])))};
+        true -> only(?OWN_OPTIONS, Options);
+        %% A node that discovers nobody can still be connected, as a FLAME runner is. Without its vote, `disconnect_after`
+        %% would be off for the whole cluster.
+        false when is_map_key(query, Options) -> only([failure_detector, secret | ?OWN_OPTIONS], Options);
         false -> Options
     end.
+
+only(Keys, Options) ->
+    (maps:with(Keys, Options))#{node => maps:remove(check, table([node], maps:get(node, Options, [])))}.
 
 %% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
 %% installed program finds its own.
@@ -134,8 +158,6 @@ priv_directory() ->
 -spec start_message(map()) -> #{protocols := [pos_integer()], config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
-    [invalid([failure_detector, disconnect_after], "libcluster runs the topology ~ts, and would connect nodes too early; "
-        "use a strategy of cluster-host there, or remove this option", [text(Name)]) || is_guarded(Options), {Name, _} <- delegated(Options)],
     Config = (maps:without([query | ?OWN_OPTIONS], Options))#{
         failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
@@ -156,14 +178,66 @@ functions(Options) ->
 %% Returns a line for each topology that is idle, and for each option that the translation leaves out.
 -spec warnings(map()) -> [unicode:chardata()].
 warnings(Options) ->
-    IsEmpty = not is_alone(Options) andalso running(Options) =:= [] andalso delegated(Options) =:= [],
+    IsEmpty = is_alive() andalso not is_map_key(query, Options) andalso running(Options) =:= [],
     [[path([topologies, Name]), ": ", Text] || {Name, #{warnings := Texts}} <- translations(Options), Text <- Texts] ++
         ["topologies: without a topology, no node is discovered" || IsEmpty].
 
-%% Returns the topologies that only libcluster can run.
+%% Returns the topologies that only libcluster can run, each with the functions of its source.
 -spec delegated(map()) -> [{term(), term()}].
 delegated(Options) ->
-    [{Name, Topology} || {Name, #{delegated := Topology}} <- translations(Options)].
+    [{Name, wrapped(Translation)} || {Name, #{delegated := _} = Translation} <- translations(Options)].
+
+wrapped(#{delegated := Written, directory := _} = Translation) ->
+    Rest = maps:without(maps:keys(?FUNCTIONS), table([], Written)),
+    cluster_host_source:wrap(source(Translation)) ++ maps:to_list(Rest);
+wrapped(#{delegated := Written}) ->
+    Written.
+
+%% Returns the source of each topology that only libcluster can run.
+-spec sources(map()) -> [cluster_host_source:source()].
+sources(Options) ->
+    [source(Translation) || #{directory := _} = Translation <- running(Options)].
+
+source(#{name := Name, directory := Directory, topology := Topology}) ->
+    #{name => Name, directory => Directory, functions => functions_of(Topology)}.
+
+%% Throws unless each topology's functions exist. Otherwise, the node would start and stay alone.
+-spec check_functions_exist(map()) -> ok.
+check_functions_exist(Options) ->
+    [
+        check_exists([topologies, Name, Key], Module, Function, length(Arguments ++ [node || Key =/= list_nodes]))
+     || {Name, #{topology := Topology}} <- translations(Options),
+        {Key, {Module, Function, Arguments}} <- maps:to_list(functions_of(Topology))
+    ],
+    ok.
+
+check_exists(Path, Module, Function, Arity) ->
+    _ = code:ensure_loaded(Module),
+    Hint = [" (the node is added as its last argument)" || lists:last(Path) =/= list_nodes],
+    erlang:function_exported(Module, Function, Arity) orelse
+        invalid(Path, "the function ~ts does not exist~s; correct it, or remove this option to use Erlang's own",
+            [cluster_host_connector:function_name(Module, Function, Arity), Hint]).
+
+%% Throws if the option `readiness` cannot work. It travels over visible Erlang connections, and is kept once per node.
+-spec check_readiness(map()) -> true.
+check_readiness(#{readiness := true} = Options) ->
+    Functions = [functions_of(Topology) || #{topology := Topology} <- running(Options)],
+    IsHidden = init:get_argument(hidden) =/= error,
+    IsReachable = Functions =:= [] orelse lists:any(fun makes_visible_connections/1, Functions),
+    IsHidden andalso invalid([readiness], "cannot reach other nodes from a hidden node; remove this option, or --hidden", []),
+    IsReachable orelse
+        invalid([readiness], "cannot reach the other nodes, because no topology makes visible Erlang connections; "
+            "remove this option, or the topology's `connect` and `list_nodes`", []),
+    whereis(cluster_host_readiness) =:= undefined orelse
+        invalid([readiness], "another ClusterHost on this node already has this option; set it on only one", []);
+check_readiness(_) ->
+    true.
+
+%% A function of the user's own often just wraps Erlang's, so it's `list_nodes` that gives another transport away.
+makes_visible_connections(#{connect := {_, Connect, _}, list_nodes := {Module, _, Arguments}}) ->
+    Connect =/= hidden_connect_node andalso lists:member(Module, [erlang, 'Elixir.Node']) andalso Arguments =/= [hidden];
+makes_visible_connections(_) ->
+    false.
 
 %% Returns whether a change of the cookie changes the configuration.
 -spec uses_cookie(map()) -> boolean().
@@ -226,6 +300,10 @@ translation(Name, Written, Options) ->
     Table = table(Path, Written),
     check_detector_place(Path, Table, Options),
     case text(maps:get(strategy, Table, nil)) of
+        %% Left over from `Cluster.Supervisor`. Its `config` is the real topology.
+        <<"Elixir.ClusterHost.Strategy">> ->
+            Inner = table(Path ++ [config], maps:get(config, Table, [])),
+            translation(Name, maps:merge(maps:without([strategy, config], Table), Inner), Options);
         <<"Elixir.", _/binary>> when is_atom(map_get(strategy, Table)) ->
             cluster_host_libcluster:translate(Path, Written, Options);
         _ ->
@@ -245,7 +323,8 @@ misplaced(Path) ->
     invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., failure_detector: ~s}", [Example]).
 
 functions_of(Topology) ->
-    maps:merge(?FUNCTIONS, maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology)).
+    Given = maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology),
+    maps:merge(?FUNCTIONS, maps:map(fun(_, Function) -> maps:get(Function, ?RENAMED_FUNCTIONS, Function) end, Given)).
 
 topology(Name, #{config := Config} = Topology, Options) ->
     Functions = functions_of(Topology),

@@ -1,6 +1,10 @@
 %% Connects and disconnects nodes when cluster-host requests it.
 -module(cluster_host_connector).
--export([run/2, tag/1]).
+-export([run/2, call/2, tag/1, function_name/3]).
+-export_type([refusal/0]).
+
+%% A node that answers at its port, but has refused the last `count` handshakes, as it does with a wrong cookie.
+-type refusal() :: #{address := term(), count := pos_integer(), at := integer(), error := binary()}.
 
 %% A node that continues after a pause finds its connections closed, and reports each loss to all nodes that
 %% it is connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from
@@ -8,13 +12,17 @@
 -define(SETTLE_MS, 1000).
 %% A node that answers a probe later may have continued during the probe.
 -define(PROMPT_MS_MAX, 250).
+%% Erlang logs an error for each refused handshake, and a wrong cookie or certificate doesn't fix itself. So after a
+%% second refusal, handshakes are this far apart: a little more than dns_cluster's interval of 5 s. The first retry is
+%% as quick as usual, because a node also refuses for a moment while it starts or stops.
+-define(REFUSED_MS, 6000).
 %% Functions that are known to use the Erlang distribution.
 -define(DISTRIBUTION, [{net_kernel, connect_node, []}, {net_kernel, hidden_connect_node, []}, {'Elixir.Node', connect, []}]).
 
 %% Carries out a request of cluster-host with the functions of its topology, and returns the result.
 %%
 %% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result
-%% has this key if the node does not answer.
+%% has this key if the node does not answer. Likewise, a `refusal` in a result belongs in the node's next request.
 -spec run(map(), cluster_host_config:functions()) -> map().
 run(Request, Functions) ->
     try
@@ -26,7 +34,7 @@ run(Request, Functions) ->
 operate(#{<<"type">> := <<"connect">>} = Request, #{connect := Connect}) ->
     Node = node_name(Request),
     case lists:member(Connect, ?DISTRIBUTION) andalso not lists:member(Node, nodes(connected)) of
-        true -> probe_and_connect(Node, Connect, maps:get(suspect, Request, false));
+        true -> probe_and_connect(Node, Connect, Request);
         false -> connect(Node, Connect, unknown)
     end;
 operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}) ->
@@ -44,16 +52,35 @@ operate(#{<<"type">> := <<"test_connections">>, <<"timeout_ms">> := Timeout}, _)
 operate(#{<<"type">> := Type}, _) ->
     #{error => text("this version of the package cluster_host has no request ~ts", [Type])}.
 
-probe_and_connect(Node, Connect, IsSuspect) ->
+probe_and_connect(Node, Connect, Request) ->
+    IsSuspect = maps:get(suspect, Request, false),
     case timer:tc(cluster_host_probe, probe, [Node]) of
         {_, {silent, Reason}} ->
             #{error => text("~ts", [Reason]), suspect => true};
-        {Microseconds, {answered, _} = Probed} when IsSuspect; Microseconds > 1000 * ?PROMPT_MS_MAX ->
-            prevents_partitions() andalso timer:sleep(?SETTLE_MS),
-            connect(Node, Connect, Probed);
+        {Microseconds, {answered, Address}} ->
+            MayHaveContinued = IsSuspect orelse Microseconds > 1000 * ?PROMPT_MS_MAX,
+            MayHaveContinued andalso prevents_partitions() andalso timer:sleep(?SETTLE_MS),
+            connect_unless_refused(Node, Connect, Address, maps:get(refusal, Request, none));
         %% Erlang decides whether the node can be connected. The probe only explains a failure.
         {_, Probed} ->
             connect(Node, Connect, Probed)
+    end.
+
+%% A refusal from another address came from an earlier run of the node.
+connect_unless_refused(Node, Connect, Address, #{address := Address, count := Count, at := At, error := Error} = Refusal) ->
+    case Count > 1 andalso erlang:monotonic_time(millisecond) - At < ?REFUSED_MS of
+        true -> #{error => Error, refusal => Refusal};
+        false -> shake_hands(Node, Connect, Address, Count)
+    end;
+connect_unless_refused(Node, Connect, Address, _) ->
+    shake_hands(Node, Connect, Address, 0).
+
+shake_hands(Node, Connect, Address, Refusals) ->
+    case connect(Node, Connect, {answered, Address}) of
+        #{error := Error} = Result ->
+            Result#{refusal => #{address => Address, count => Refusals + 1, at => erlang:monotonic_time(millisecond), error => Error}};
+        Result ->
+            Result
     end.
 
 connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
@@ -66,6 +93,8 @@ connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
 node_name(#{<<"node">> := Node}) ->
     cluster_host_event:atom(Node).
 
+%% Calls one of a topology's functions, with further arguments.
+-spec call({module(), atom(), list()}, list()) -> term().
 call({Module, Function, Arguments}, More) ->
     apply(Module, Function, Arguments ++ More).
 
@@ -109,6 +138,8 @@ module_name(Module) ->
         Name -> Name
     end.
 
+%% Returns a function's name as its own language writes it.
+-spec function_name(module(), atom(), list() | arity()) -> binary().
 function_name(Module, Function, Arguments) when is_list(Arguments) ->
     function_name(Module, Function, length(Arguments));
 function_name(Module, Function, Arity) ->

@@ -8,7 +8,7 @@
 %% `off` means that the option is not set. `warned` has the risks that were logged.
 -type state() :: off | #{obstacles := [obstacle()], warned := [atom()]}.
 
--define(GUIDE, "see \"What recovers\" in docs/guides/dead-machines.md").
+-define(GUIDE, "see https://hexdocs.pm/cluster_host/dead-machines.html#what-recovers").
 
 -spec new() -> state().
 new() ->

@@ -1,5 +1,5 @@
-%% The supervisor of one `ClusterHost`. Its children are the server `cluster_host`, and the supervisor of
-%% libcluster if a topology needs it.
+%% The supervisor of one `ClusterHost`. It always runs the server `cluster_host`. Depending on the options, it also
+%% runs the list of ready nodes, and libcluster's supervisor with a source for each of its topologies.
 -module(cluster_host_instance).
 -behaviour(supervisor).
 
@@ -13,21 +13,23 @@
     "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`"
 ).
 
-%% Checks the options, and returns after the first connection attempts.
+%% Checks the options, and returns once the first connection attempts are over and `global` has synchronized.
 -spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
 start_link(Argument) ->
     try checked_options(cluster_host_secret:reveal(Argument)) of
-        Options ->
-            Hidden = cluster_host_secret:hide(Options),
-            case maps:get(name, Options, nil) of
-                Name when Name =:= nil; Name =:= cluster_host -> supervisor:start_link(?MODULE, Hidden);
-                Name when is_atom(Name) -> supervisor:start_link({local, Name}, ?MODULE, Hidden);
-                Name -> supervisor:start_link(Name, ?MODULE, Hidden)
-            end
+        #{start_timeout := Timeout} = Options ->
+            Deadline = erlang:monotonic_time(millisecond) + Timeout,
+            Started = start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)),
+            [cluster_host_start:await(Instance, Options, Deadline) || {ok, Instance} <- [Started]],
+            Started
     catch
         throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}};
         throw:{no_program, Text} -> {error, {no_program, unicode:characters_to_binary(Text)}}
     end.
+
+start_supervisor(Name, Hidden) when Name =:= nil; Name =:= cluster_host -> supervisor:start_link(?MODULE, Hidden);
+start_supervisor(Name, Hidden) when is_atom(Name) -> supervisor:start_link({local, Name}, ?MODULE, Hidden);
+start_supervisor(Name, Hidden) -> supervisor:start_link(Name, ?MODULE, Hidden).
 
 %% Returns the server of an instance.
 -spec server(supervisor:sup_ref()) -> pid() | cluster_host.
@@ -44,13 +46,21 @@ started(Starter) ->
     ok.
 
 init(Hidden) ->
-    Options = cluster_host_secret:reveal(Hidden),
+    #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
+    Readiness = [#{id => readiness, start => {cluster_host_readiness, start_link, []}} || #{readiness := true} <- [Options]],
+    Sources = [
+        #{id => {source, Name}, start => {cluster_host_source, start_link, [cluster_host_secret:hide(Source), Timeout]}}
+     || #{name := Name} = Source <- cluster_host_config:sources(Options)
+    ],
     Server = #{id => cluster_host, start => {?MODULE, start_server, [Hidden]}, modules => [cluster_host]},
     Libcluster = #{id => libcluster, start => {?MODULE, start_libcluster, [Hidden]}, type => supervisor},
-    {ok, {#{intensity => 3, period => 5}, [Server | [Libcluster || cluster_host_config:delegated(Options) =/= []]]}}.
+    %% The server starts after these children, so the node is marked as not ready before it connects to anyone, and
+    %% cluster-host finds each source's list. A restarted source is empty, so its strategy has to start over too.
+    Children = Readiness ++ Sources ++ [Server | [Libcluster || cluster_host_config:delegated(Options) =/= []]],
+    {ok, {#{strategy => rest_for_one, intensity => 3, period => 5}, Children}}.
 
 start_server(Hidden) ->
-    #{start_timeout := Timeout} = cluster_host_secret:reveal(Hidden),
+    #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
     Starter = alias([reply]),
     %% The first instance is the one of the functions without a name.
     Started =
@@ -58,29 +68,38 @@ start_server(Hidden) ->
             {error, {already_started, _}} -> gen_server:start_link(cluster_host, {Hidden, Starter}, []);
             Other -> Other
         end,
+    [introduce(Pid, Options) || {ok, Pid} <- [Started]],
     [await_first_round(Pid, Starter, Timeout) || {ok, Pid} <- [Started]],
     unalias(Starter),
     receive {Starter, started} -> ok after 0 -> ok end,
     Started.
 
+introduce(Server, Options) ->
+    [cluster_host_readiness:follow(Server) || #{readiness := true} <- [Options]],
+    [cluster_host_source:follow(Source, Server) || Source <- cluster_host_config:sources(Options)].
+
+%% `cluster_host_start` logs the warning if this uses up `start_timeout`.
 await_first_round(Server, Starter, Timeout) ->
     Monitor = monitor(process, Server),
     receive
         {Starter, started} -> ok;
         {'DOWN', Monitor, _, _, _} -> ok
-    after Timeout ->
-        Timeout > 0 andalso
-            logger:warning("cluster-host: the start continues after ~b ms (start_timeout), before each node was tried", [Timeout])
+    after Timeout -> ok
     end,
     demonitor(Monitor, [flush]).
 
 start_libcluster(Hidden) ->
-    apply('Elixir.Cluster.Supervisor', start_link, [[cluster_host_config:delegated(cluster_host_secret:reveal(Hidden)), []]]).
+    Options = cluster_host_secret:reveal(Hidden),
+    Started = apply('Elixir.Cluster.Supervisor', start_link, [[cluster_host_config:delegated(Options), []]]),
+    lists:foreach(fun cluster_host_source:end_start/1, cluster_host_config:sources(Options)),
+    Started.
 
 checked_options(Argument) ->
     Options = cluster_host_config:options(Argument),
     Errors = check(Options),
     Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
+    cluster_host_config:check_functions_exist(Options),
+    cluster_host_config:check_readiness(Options),
     [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
     Options.
 

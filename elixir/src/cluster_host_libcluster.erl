@@ -54,12 +54,14 @@ translate([topologies, Name] = Path, Written, Options) ->
                 {idle, Warnings} ->
                     #{warnings => Warnings};
                 {delegate, Key} ->
-                    delegate(Path ++ [config, Key], Module, Written);
+                    check_modules(Path ++ [config, Key], Module),
+                    delegate(Path, Written, Options);
                 {invalid, Key, Text} ->
                     invalid(Path ++ [config, Key], Text, [])
             end;
         _ ->
-            delegate(Path ++ [strategy], Module, Written)
+            check_modules(Path ++ [strategy], Module),
+            delegate(Path, Written, Options)
     end.
 
 %% libcluster accepts each term as the name of a topology.
@@ -95,12 +97,35 @@ wrong_intervals(Strategy, Config) ->
 ignored([]) -> [];
 ignored(Keys) -> [["options are ignored: ", lists:join(", ", lists:map(fun cluster_host_config:text/1, Keys))]].
 
-delegate(Path, Module, Written) ->
+%% libcluster runs the strategy, and cluster-host reads its nodes from a file. See `cluster_host_source`.
+delegate(Path, _, #{source_prefix := nil}) ->
+    invalid(Path, "needs a directory for its list of nodes, but neither /tmp nor /dev/shm is writable; set TMPDIR", []);
+delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
+    Topology = table(Path, Written),
+    Connect = maps:get(connect, Topology, nil),
+    Connect =:= nil orelse is_tuple(Connect) orelse invalid(Path ++ [connect], "expected {module, function, arguments}", []),
+    lists:member(maps:get(seeds, Topology, nil), [nil, false]) orelse
+        invalid(Path ++ [seeds], "does not work with a strategy that libcluster runs; remove it, or use a built-in strategy", []),
+    Directory = <<Prefix/binary, "-", (name(Name))/binary>>,
+    {Own, Optional, Warnings} = optional(Topology, ?TOPOLOGY_KEYS),
+    #{
+        name => name(Name),
+        topology => Own#{strategy := file, config => #{path => cluster_host_source:file(Directory)}},
+        optional => [[Key] || Key <- Optional],
+        warnings => Warnings,
+        delegated => Written,
+        directory => Directory
+    };
+%% After a hot upgrade from a version without sources, the strategy keeps its old functions until `ClusterHost` restarts.
+delegate(_, Written, _) ->
+    #{delegated => Written}.
+
+check_modules(Path, Module) ->
     <<"Elixir.", Name/binary>> = text(Module),
     Similar = [Pair || not is_map_key(Module, ?MODULES), {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN],
     case {code:ensure_loaded('Elixir.Cluster.Supervisor'), code:ensure_loaded(Module)} of
         {{module, _}, {module, _}} ->
-            #{delegated => Written};
+            ok;
         {_, {error, _}} when Similar =/= [] ->
             invalid(Path, "the module ~ts does not exist; did you mean ~ts?", [Name, element(2, lists:max(Similar))]);
         {{module, _}, _} ->

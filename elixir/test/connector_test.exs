@@ -16,6 +16,42 @@ defmodule ConnectorTest do
     assert run(a, "connect", b.name).error =~ "compare the cookies"
   end
 
+  test "after two refusals, handshakes pause until the refusal is old or the node has restarted" do
+    [a, b] = for name <- ~w(a b), do: start(name)
+    call(b, :erlang, :set_cookie, [:other])
+    functions = call(a, :cluster_host_config, :functions, [[]])[nil]
+    request = %{"type" => "connect", "node" => "#{b.name}"}
+    attempt = &call(a, :cluster_host_connector, :run, [Map.put(request, :refusal, &1), functions])
+    assert %{refusal: %{count: 2} = refusal} = attempt.(attempt.(:none).refusal)
+
+    # The cookie is right now, so only the pause can make an attempt fail.
+    call(b, :erlang, :set_cookie, [:test])
+    assert attempt.(%{refusal | at: refusal.at + 600_000}).error =~ "compare the cookies"
+
+    for outdated <- [%{refusal | at: refusal.at - 6_000}, %{refusal | address: {{127, 0, 0, 1}, 1}}] do
+      assert attempt.(outdated) == %{}
+      call(a, :erlang, :disconnect_node, [b.name])
+      wait_for_cluster([b])
+    end
+  end
+
+  test "a wrong cookie is not retried with every attempt, and a corrected one connects" do
+    b = start("b")
+    call(b, :erlang, :set_cookie, [:other])
+    topology = [strategy: "epmd", config: [hosts: [b.name]], opts: [retry: [first: 20, cap: 20]]]
+    a = start_clustered("a", topologies: [shop: topology])
+
+    # Each attempt begins with a probe, whether a handshake follows or not.
+    probe = {:cluster_host_probe, :probe, 1}
+    1 = call(a, :erlang, :trace_pattern, [probe, true, [:call_count]])
+    wait_until(fn -> elem(call(a, :erlang, :trace_info, [probe, :call_count]), 1) >= 30 end)
+    errors = length(String.split(log(b), "Connection attempt from")) - 1
+    assert errors in 1..15
+
+    call(b, :erlang, :set_cookie, [:test])
+    wait_for_cluster([a, b])
+  end
+
   test "reasons are true with IPv6" do
     ipv6 = [arguments: ~w(-proto_dist inet6_tcp)]
     [a, b] = for name <- ~w(a b), do: start("#{name}#{System.unique_integer([:positive])}@::1", ipv6)

@@ -97,6 +97,19 @@ defmodule DisconnectStatusTest do
     for node <- [unready, a], do: wait_for_obstacles(node, [])
   end
 
+  # A FLAME runner discovers nobody, and connects to its parent itself.
+  test "a node with query: :ignore takes part" do
+    a = start("a")
+    start_child(a, ClusterHost.child_spec([topologies: listing([a.name])] ++ @guarded))
+    runner = start("runner")
+    assert call(runner, :net_kernel, :connect_node, [a.name])
+    wait_for_obstacles(a, [{runner.name, :unanswered}])
+
+    start_child(runner, ClusterHost.child_spec([query: :ignore] ++ @guarded))
+    for node <- [a, runner], do: wait_until(fn -> status(node).status == :in_effect end)
+    refute log(runner) =~ "without a topology"
+  end
+
   @tag :real
   test "Mnesia causes one warning as soon as it has replicas, and only with the option" do
     a = start_clustered("a", @guarded)

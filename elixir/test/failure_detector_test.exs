@@ -15,7 +15,6 @@ defmodule FailureDetectorTest do
   end
 
   defp explain(node, name), do: call(node, ClusterHost, :explain, [name])
-  defp member(node, other), do: Enum.find(call(node, ClusterHost, :members, []), &(&1.name == other.name))
 
   test "with seeds, the start waits for the learned members" do
     start = fn name, strategy ->
@@ -100,13 +99,11 @@ defmodule FailureDetectorTest do
 
   test "disconnect_after is refused where it cannot work" do
     a = start("a")
-    define(a, "defmodule Cluster.Supervisor do end; defmodule Shop.OwnStrategy do end")
     shop = [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]]]
 
     for {topology, text} <- [
           {shop ++ [connect: "none"], "the failure detector watches none"},
-          {shop ++ [failure_detector: false], "the failure detector watches none"},
-          {[strategy: Shop.OwnStrategy], "libcluster runs the topology shop"}
+          {shop ++ [failure_detector: false], "the failure detector watches none"}
         ] do
       options = [failure_detector: [disconnect_after: 0], topologies: [shop: topology]]
       assert {:error, {:invalid_configuration, message}} = call(a, :cluster_host, :start_link, [options])

@@ -172,7 +172,7 @@ defmodule LibclusterProjectsTest do
     end
 
     # The package does not depend on libcluster, so this module keeps what its supervisor would receive.
-    test "is passed to the supervisor of libcluster unchanged", %{topologies: topologies} do
+    test "is passed to the supervisor of libcluster with its strategy and config", %{topologies: topologies} do
       a = start("a")
 
       define(a, """
@@ -191,7 +191,10 @@ defmodule LibclusterProjectsTest do
         ClusterHost.child_spec([topologies ++ [list: [strategy: Epmd, config: [hosts: [@one]]]]])
       )
 
-      assert call(a, :sys, :get_state, [Cluster.Supervisor]) == topologies
+      for {{name, passed}, written} <- Enum.zip(call(a, :sys, :get_state, [Cluster.Supervisor]), topologies) do
+        assert {name, strategy: passed[:strategy], config: passed[:config]} == written
+      end
+
       assert others(a) == [@one]
     end
   end

@@ -25,6 +25,22 @@ defmodule LibclusterTest do
     |> wait_for_cluster()
   end
 
+  test "the original README's example, whose functions OTP has since replaced", %{names: names} do
+    [a, _] =
+      nodes =
+      start_both(names,
+        strategy: Cluster.Strategy.Epmd,
+        config: [hosts: Enum.map(names, &String.to_atom/1)],
+        connect: {:net_kernel, :connect, []},
+        disconnect: {:net_kernel, :disconnect, []},
+        list_nodes: {:erlang, :nodes, [:connected]},
+        opts: [restart: :transient]
+      )
+
+    wait_for_cluster(nodes)
+    assert call(a, ClusterHost, :await_members, [2, 60_000]) == :ok
+  end
+
   test "LocalEpmd", %{names: names} do
     names |> start_both(strategy: Cluster.Strategy.LocalEpmd) |> wait_for_cluster()
   end

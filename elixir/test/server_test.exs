@@ -25,11 +25,6 @@ defmodule ServerTest do
     Enum.find_value(call(node, ClusterHost, :members, []), &(&1.name == other.name && &1.state))
   end
 
-  defp log(node) do
-    :ok = call(node, :logger_std_h, :filesync, [:default])
-    File.read!(node.log)
-  end
-
   # Loads a module with one function, given in Erlang, on a node.
   defp load(node, module, function) do
     {:ok, tokens, _} = :erl_scan.string(to_charlist(function))
@@ -156,6 +151,19 @@ defmodule ServerTest do
     start_child(a, ClusterHost.child_spec(options))
     start_clustered("b", options)
     wait_until(fn -> call(a, :persistent_term, :get, [[:cluster_host, :node_up], 0]) == 2 end)
+  end
+
+  test "telemetry counts the members", %{options: options} do
+    [a, b] = start_two(options)
+    load(a, :telemetry, "execute(Event, Counts, Metadata) -> persistent_term:put(Event, {Counts, Metadata}).")
+    :ok = call(b, ClusterHost, :drain, [])
+
+    wait_until(fn ->
+      match?(
+        {%{total: 2, up: 1, leaving: 1, down: 0, discovered: 0}, %{name: :cluster_host}},
+        call(a, :persistent_term, :get, [[:cluster_host, :members], nil])
+      )
+    end)
   end
 
   test "a connect function that never returns leaves no process" do

@@ -49,6 +49,23 @@ defmodule StartTest do
     end
   end
 
+  defp listing(nodes), do: [shop: [strategy: "epmd", config: [hosts: Enum.map(nodes, & &1.name)]]]
+
+  test "a paused peer holds up global, but not the start" do
+    [a, paused] = for name <- ~w(a paused), do: start(name)
+    assert call(a, :net_kernel, :connect_node, [paused.name])
+    :ok = call(paused, :sys, :suspend, [:global_name_server])
+    new = start_clustered("new", topologies: listing([a, paused]), start_timeout: 2_000)
+    assert log(new) =~ "the start continues after 2000 ms (start_timeout)"
+    wait_for_cluster([a, paused, new])
+  end
+
+  test "without connect_all, the start does not wait for global" do
+    [a, b] = for name <- ~w(a b), do: start(name, arguments: ~w(-connect_all false))
+    start_child(a, ClusterHost.child_spec(topologies: listing([b]), start_timeout: @never))
+    assert call(a, :erlang, :nodes, []) == [b.name]
+  end
+
   test "a node that is alone does not wait" do
     slow = [multicast_if: "127.0.0.1", heartbeat_interval: "10m", heartbeat_timeout: "1h"]
 
@@ -107,6 +124,15 @@ defmodule StartTest do
           {shop.(strategy: "gossip", config: "hunter2"), "topologies.shop.config: expected a keyword list"},
           {shop.(strategy: "gossip", config: [secret: {:system, "hunter2"}]), "shop.config.secret: expected"},
           {shop.(strategy: "gossip", connect: &Node.connect/1), "shop.connect: expected {module, function"},
+          {shop.(strategy: "gossip", connect: {Shop, :connect, ["hunter2"]}),
+           "shop.connect: the function Shop.connect/2 does not exist"},
+          {shop.(strategy: Cluster.Strategy.Gossip, disconnect: {:erlang, :disconnect, []}),
+           "shop.disconnect: the function erlang:disconnect/1 does not exist"},
+          {shop.(strategy: "gossip", list_nodes: {Node, :all, []}), "the function Node.all/0 does not exist"},
+          {[readiness: :yes], "readiness: expected true or false"},
+          {[readiness: true] ++ shop.(strategy: "gossip", connect: "none"), "readiness: cannot reach"},
+          {[readiness: true] ++ shop.(strategy: "gossip", connect: {:net_kernel, :hidden_connect_node, []}),
+           "readiness: cannot reach"},
           {[topologys: []], "topologys: unknown key; did you mean `topologies`?"},
           {[start_timeout: "5s"], "start_timeout: expected a number"},
           {[name: "x"], "name: expected an atom"},
@@ -153,13 +179,14 @@ defmodule StartTest do
 
   test "a node without a name, or with query: :ignore, is a cluster of one" do
     b = start("b")
-    common = [failure_detector: [disconnect_after: 0], node: [attributes: [zone: "x"]], start_timeout: @never]
+    detector = [failure_detector: [disconnect_after: 0]]
+    common = [node: [attributes: [zone: "x"]], start_timeout: @never]
 
     for {options, distributed} <- [
           {[query: :ignore, prune: false], true},
-          {[query: :ignore], false},
-          {[topologies: []], false},
-          {[topologies: [shop: [strategy: "epmd", config: [hosts: [b.name]]]]], false}
+          {[query: :ignore] ++ detector, false},
+          {[topologies: []] ++ detector, false},
+          {[topologies: listing([b])] ++ detector, false}
         ] do
       a = start_clustered("a", options ++ common, distributed: distributed)
       name = call(a, :erlang, :node, [])

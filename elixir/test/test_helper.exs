@@ -74,18 +74,40 @@ defmodule TestNode do
     {:ok, _} = call(node, :supervisor, :start_child, [:tests, spec])
   end
 
+  @doc "Starts a supervisor with these children, as an application does. It is not restarted if it gives up."
+  def start_tree(node, children) do
+    start = {Supervisor, :start_link, [children, [strategy: :one_for_one, name: :shop]]}
+    start_child(node, %{id: :shop, start: start, type: :supervisor, restart: :temporary})
+  end
+
   @doc "Compiles modules, and loads them into a node."
   def define(node, source) do
-    for {module, code} <- Code.compile_string(source) do
-      :code.delete(module)
-      :code.purge(module)
-      {:module, _} = call(node, :code, :load_binary, [module, ~c"test", code])
+    for {module, code} <- compile(source),
+        do: {:module, _} = call(node, :code, :load_binary, [module, ~c"test", code])
+  end
+
+  # Many nodes load the same modules.
+  defp compile(source) do
+    with nil <- :persistent_term.get({__MODULE__, source}, nil) do
+      modules = Code.compile_string(source)
+      for {module, _} <- modules, do: :code.delete(module) && :code.purge(module)
+      :persistent_term.put({__MODULE__, source}, modules)
+      modules
     end
   end
 
   @doc "Returns the names of the other members, in their order."
   def others(node, arguments \\ []) do
     Enum.sort(for %{self: false, name: name} <- call(node, ClusterHost, :members, arguments), do: name)
+  end
+
+  @doc "Returns the node's view of a member, or `nil`."
+  def member(node, other), do: Enum.find(call(node, ClusterHost, :members, []), &(&1.name == other.name))
+
+  @doc "Returns everything that the node has logged so far."
+  def log(node) do
+    :ok = call(node, :logger_std_h, :filesync, [:default])
+    File.read!(node.log)
   end
 
   @doc "Waits until the log of a node contains a text."
@@ -140,6 +162,97 @@ defmodule TestNode do
       System.monotonic_time(:millisecond) > deadline -> ExUnit.Assertions.flunk("waited too long")
       true -> Process.sleep(20) && wait_until(function, deadline)
     end
+  end
+end
+
+defmodule TestLibcluster do
+  @moduledoc """
+  The package doesn't depend on libcluster, so these modules stand in for the contract that libcluster 3.5 has with a
+  strategy. If `LIBCLUSTER_EBIN` lists the `ebin` directories of libcluster and telemetry, the real ones run instead.
+  """
+
+  @stand_ins """
+  defmodule Cluster.Supervisor do
+    use Supervisor
+    @defaults %{
+      config: [],
+      connect: {:net_kernel, :connect_node, []},
+      disconnect: {:erlang, :disconnect_node, []},
+      list_nodes: {:erlang, :nodes, [:connected]}
+    }
+
+    def start_link([_, options] = arguments), do: Supervisor.start_link(__MODULE__, arguments, options)
+
+    def init([topologies, _]) do
+      children =
+        for {name, topology} <- topologies do
+          state = Map.new(@defaults, fn {key, default} -> {key, topology[key] || default} end)
+          %{id: name, start: {topology[:strategy], :start_link, [[Map.put(state, :topology, name)]]}}
+        end
+
+      Supervisor.init(children, strategy: :one_for_one)
+    end
+  end
+
+  defmodule Cluster.Strategy do
+    def connect_nodes(_, connect, list, nodes) do
+      failed = for node <- nodes -- [node() | run(list, [])], run(connect, [node]) != true, do: {node, false}
+      if failed == [], do: :ok, else: {:error, failed}
+    end
+
+    def disconnect_nodes(_, disconnect, list, nodes) do
+      for node <- run(list, []), node in nodes, do: true = run(disconnect, [node])
+      :ok
+    end
+
+    defp run({module, function, arguments}, more), do: apply(module, function, arguments ++ more)
+  end
+  """
+
+  # It looks up `config[:nodes]` in `init`, or with `config[:delay]` right after it. The test decides what it finds later.
+  @strategy """
+  defmodule Shop.Strategy do
+    use GenServer
+    @compile {:no_warn_undefined, Cluster.Strategy}
+
+    def start_link([state]), do: GenServer.start_link(__MODULE__, state, name: __MODULE__)
+    def connect(nodes), do: GenServer.call(__MODULE__, {:connect, nodes}, :infinity)
+    def disconnect(nodes), do: GenServer.call(__MODULE__, {:disconnect, nodes})
+
+    def init(state) do
+      unless state.config[:delay], do: connect(state, state.config[:nodes])
+      {:ok, state, if(state.config[:delay], do: 0, else: :infinity)}
+    end
+
+    def handle_info(:timeout, state) do
+      Process.sleep(state.config[:delay])
+      connect(state, state.config[:nodes])
+      {:noreply, state}
+    end
+
+    def handle_call({:connect, nodes}, _, state), do: {:reply, connect(state, nodes), state}
+
+    def handle_call({:disconnect, nodes}, _, state),
+      do: {:reply, Cluster.Strategy.disconnect_nodes(state.topology, state.disconnect, state.list_nodes, nodes), state}
+
+    defp connect(_, nil), do: :ok
+    defp connect(state, nodes), do: Cluster.Strategy.connect_nodes(state.topology, state.connect, state.list_nodes, nodes)
+  end
+  """
+
+  @doc "Starts a node that has libcluster and `Shop.Strategy`."
+  def start(name, options \\ []) do
+    node = TestNode.start(name, options)
+
+    if paths = System.get_env("LIBCLUSTER_EBIN") do
+      TestNode.call(node, :code, :add_paths, [Enum.map(String.split(paths, ":"), &to_charlist/1)])
+      {:ok, _} = TestNode.call(node, :application, :ensure_all_started, [:telemetry])
+    else
+      TestNode.define(node, @stand_ins)
+    end
+
+    TestNode.define(node, @strategy)
+    node
   end
 end
 
@@ -212,5 +325,5 @@ System.put_env("TMPDIR", scratch)
 System.at_exit(fn _ -> File.rm_rf(scratch) end)
 
 # `make test-real` includes the tests that need Gleam, PostgreSQL, Mnesia or SASL, and `make test-long` those that need
-# rebar3.
-ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3])
+# rebar3. `make test-deploys` runs the long series of deploys.
+ExUnit.start(timeout: 300_000, exclude: [:real, :rebar3, :deploys])

@@ -146,8 +146,12 @@ test-elixir-real: debug setup-real
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
 	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
 
+.PHONY: test-deploys
+test-deploys: ## Run long series of joins and rolling deploys with singletons and a hash ring, each next to a control
+	$(MAKE) test-elixir MIX_TEST_OPTIONS="--only deploys"
+
 .PHONY: test-netsplits
-test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns
+test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns custom
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
 

@@ -4,15 +4,91 @@ defmodule ClusterHost.Strategy do
 
       config :libcluster,
         topologies: [
-          shop: [strategy: ClusterHost.Strategy, config: [strategy: "kubernetes", config: [...]]]
+          shop: [
+            strategy: ClusterHost.Strategy,
+            config: [strategy: "kubernetes", config: [...], failure_detector: true]
+          ]
         ]
 
   libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
+
+  libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
+  `readiness`, `start_timeout`, `name`, `secret`, `node`, `api`, `program` and `plugin_directory`. Anywhere else, they are
+  an error. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`, whose other topologies would connect
+  nodes too early after an outage.
   """
 
+  @instance_keys ~w(failure_detector readiness start_timeout name secret node api program plugin_directory)a
+  @functions [:connect, :disconnect, :list_nodes]
+  @libcluster_keys [:strategy, :config, :child_spec | @functions]
+
   @doc false
-  def start_link([%{topology: topology, config: config} = state]) do
-    functions = state |> Map.take([:connect, :disconnect, :list_nodes]) |> Map.to_list()
-    ClusterHost.start_link(topologies: [{topology, config ++ functions}])
+  def start_link([%{topology: name, config: config} = state]) do
+    {options, topology} = Keyword.split(config, @instance_keys)
+    functions = state |> Map.take(@functions) |> Map.to_list()
+    configured = Application.get_env(:libcluster, :topologies)
+
+    case unsupported(name, config) ++ dropped_from_topology(configured, state) do
+      [] ->
+        with {:ok, _} = started <-
+               ClusterHost.start_link([topologies: [{name, topology ++ functions}]] ++ options) do
+          report_dropped_options(state)
+          started
+        end
+
+      errors ->
+        exception =
+          ArgumentError.exception(Enum.join(["the configuration of ClusterHost is invalid:" | errors], "\n"))
+
+        {:error, {exception, [{__MODULE__, :start_link, 1, []}]}}
+    end
   end
+
+  defp unsupported(name, config) do
+    detector = config[:failure_detector]
+    places = if Keyword.keyword?(detector) or is_map(detector), do: [config, detector], else: [config]
+
+    if Enum.any?(places, & &1[:disconnect_after]) do
+      [
+        "topologies.#{text(name)}: disconnect_after does not work under Cluster.Supervisor; #{replace_supervisor()}"
+      ]
+    else
+      []
+    end
+  end
+
+  # A strategy doesn't receive its supervisor's arguments, and can't ask for them before the supervisor has finished
+  # starting. By then it's too late to fail the start, so these errors are logged.
+  defp report_dropped_options(state) do
+    supervisor = self()
+
+    if match?({:supervisor, Cluster.Supervisor, _}, :proc_lib.translate_initial_call(supervisor)) do
+      spawn(fn ->
+        for [topologies, options] <- Tuple.to_list(:sys.get_state(supervisor, :infinity)),
+            Keyword.keyword?(options),
+            error <- dropped_from_topology(topologies, state) ++ dropped_from_supervisor(options),
+            do: :logger.error("cluster-host: ~ts", [error])
+      end)
+    end
+  end
+
+  defp dropped_from_topology(topologies, %{topology: name, config: config}) do
+    for true <- [is_list(topologies) or is_map(topologies)],
+        {^name, topology} <- topologies,
+        Keyword.keyword?(topology) and topology[:strategy] == __MODULE__ and topology[:config] == config,
+        {key, value} <- Keyword.drop(topology, @libcluster_keys),
+        value != nil do
+      "topologies.#{text(name)}.#{key}: Cluster.Supervisor drops this option; move it into `config`, or #{replace_supervisor()}"
+    end
+  end
+
+  defp dropped_from_supervisor(options) do
+    for {key, value} <- Keyword.drop(options, :cluster_host_config.supervisor_options()), value != nil do
+      "#{key}: Cluster.Supervisor drops this option; move it into the topology's `config`, or #{replace_supervisor()}"
+    end
+  end
+
+  defp replace_supervisor, do: "replace Cluster.Supervisor with ClusterHost, which takes the same arguments"
+
+  defp text(name), do: :cluster_host_config.text(name)
 end

@@ -1,0 +1,178 @@
+%% Keeps the list of ready nodes in an ETS table, for the option `readiness`.
+%%
+%% Readiness travels over the Erlang distribution, so it reaches exactly the nodes that could send a request, with any
+%% strategy. Each node keeps its own answer in a persistent term. The others read it when they connect, and again
+%% whenever the node tells them that it has changed. They call only functions of OTP for that, because a node may run
+%% without this package, or with an older version.
+-module(cluster_host_readiness).
+-behaviour(gen_server).
+
+-export([start_link/0, follow/1, ready_nodes/0, await_answers/0, child_changed/0]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+
+%% The persistent term with this node's answer. Other versions of the package read it, so neither the key nor the values
+%% `true` and `false` may change. Replacing an atom causes no global garbage collection.
+-define(ANSWER, cluster_host_is_ready).
+%% The registered name of the child that marks this node as ready.
+-define(CHILD, cluster_host_ready).
+%% A node that is still booting can't tell us when it has finished, so it is asked again at this interval.
+-define(BOOTING_MS, 250).
+-define(POLL_MS, 5).
+
+-record(state, {
+    %% Connected nodes whose last answer was that they are ready.
+    ready = #{} :: #{node() => true},
+    %% The process that is asking each node. Only the latest question counts.
+    asking = #{} :: #{node() => pid()},
+    %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
+    unfit = #{} :: #{node() => true},
+    child :: reference() | undefined
+}).
+
+-spec start_link() -> {ok, pid()} | {error, term()}.
+start_link() ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+%% Subscribes to the members of a server that has just started.
+-spec follow(pid()) -> ok.
+follow(Server) ->
+    gen_server:call(?MODULE, {follow, Server}, infinity).
+
+-spec ready_nodes() -> [node()].
+ready_nodes() ->
+    try
+        ets:lookup_element(?MODULE, nodes, 2)
+    catch
+        error:badarg -> error({no_readiness, <<"ready_nodes() needs a running ClusterHost with the option `readiness: true`">>})
+    end.
+
+%% Waits until each connected node has answered. There is no time limit.
+-spec await_answers() -> ok.
+await_answers() ->
+    case gen_server:call(?MODULE, is_asking, infinity) of
+        true ->
+            timer:sleep(?POLL_MS),
+            await_answers();
+        false ->
+            ok
+    end.
+
+%% Announces that the child has registered its name, or has given it up.
+-spec child_changed() -> ok | {error, not_running}.
+child_changed() ->
+    try
+        gen_server:call(?MODULE, child_changed, infinity)
+    catch
+        exit:_ -> {error, not_running}
+    end.
+
+init([]) ->
+    process_flag(trap_exit, true),
+    ets:new(?MODULE, [named_table, {read_concurrency, true}]),
+    ok = net_kernel:monitor_nodes(true),
+    %% The child is already running if only `ClusterHost` was restarted.
+    State = watch_child(#state{}),
+    {ok, publish(lists:foldl(fun ask/2, State, nodes()))}.
+
+handle_call({follow, Server}, _From, State) ->
+    ok = gen_server:call(Server, subscribe, infinity),
+    Members = gen_server:call(Server, members, infinity),
+    Unfit = maps:from_keys([Node || #{name := Node} = Member <- Members, is_unfit(Member)], true),
+    {reply, ok, publish(State#state{unfit = Unfit})};
+handle_call(is_asking, _From, #state{asking = Asking} = State) ->
+    {reply, map_size(Asking) > 0, State};
+handle_call(child_changed, _From, State) ->
+    {reply, ok, publish(watch_child(State))}.
+
+handle_cast(_, State) ->
+    {noreply, State}.
+
+handle_info({cluster_host, #{node := Node, member := Member}}, #state{unfit = Unfit} = State) ->
+    {noreply, publish(State#state{unfit = set(Node, is_unfit(Member), Unfit)})};
+%% These two also arrive for this node, when it gets or loses its name.
+handle_info({nodeup, Node}, State) ->
+    {noreply, publish(ask(Node, State))};
+handle_info({nodedown, Node}, #state{ready = Ready} = State) ->
+    {noreply, publish(stop_asking(Node, State#state{ready = maps:remove(Node, Ready)}))};
+%% Other nodes send this message, so its form may not change.
+handle_info({ask, Node}, State) ->
+    {noreply, ask(Node, State)};
+handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State) when map_get(Node, Asking) =:= Pid ->
+    Answer =:= booting andalso erlang:send_after(?BOOTING_MS, self(), {ask, Node}),
+    {noreply, publish(State#state{asking = maps:remove(Node, Asking), ready = set(Node, Answer =:= true, Ready)})};
+handle_info({'DOWN', Monitor, _, _, _}, #state{child = Monitor} = State) ->
+    {noreply, publish(watch_child(State))};
+handle_info(_, State) ->
+    {noreply, State}.
+
+%% The term outlasts this process, so a node that is shutting down doesn't look like one without the option.
+terminate(_Reason, _State) ->
+    announce(false).
+
+watch_child(#state{child = Earlier} = State) ->
+    Earlier =:= undefined orelse demonitor(Earlier, [flush]),
+    case whereis(?CHILD) of
+        undefined -> State#state{child = undefined};
+        Child -> State#state{child = monitor(process, Child)}
+    end.
+
+is_unfit(#{state := State}) when State =:= down; State =:= leaving -> true;
+%% A member that has never passed its check is still `discovered`.
+is_unfit(#{reason_code := check_failed}) -> true;
+is_unfit(_) -> false.
+
+%% Each question has its own process, because a paused node or a full connection would block this one.
+ask(Node, State) ->
+    #state{asking = Asking} = Stopped = stop_asking(Node, State),
+    Server = self(),
+    %% A call would connect a lost node again, and only cluster-host knows when that is safe.
+    case lists:member(Node, nodes()) of
+        true ->
+            Pid = spawn_link(fun() -> Server ! {answer, Node, self(), answer(Node)} end),
+            Stopped#state{asking = Asking#{Node => Pid}};
+        false ->
+            Stopped
+    end.
+
+stop_asking(Node, #state{asking = Asking} = State) ->
+    [exit(Pid, kill) || #{Node := Pid} <- [Asking]],
+    State#state{asking = maps:remove(Node, Asking)}.
+
+%% A node without an answer of its own is ready once it has booted. Before that, it may just not have started
+%% `ClusterHost` yet. The boot is checked first, because the term can appear between the two calls.
+answer(Node) ->
+    case rpc:call(Node, init, get_status, []) of
+        {badrpc, nodedown} ->
+            false;
+        Status ->
+            case rpc:call(Node, persistent_term, get, [?ANSWER, none]) of
+                IsReady when is_boolean(IsReady) -> IsReady;
+                {badrpc, nodedown} -> false;
+                _ -> answer_without_option(Status)
+            end
+    end.
+
+answer_without_option({stopping, _}) -> false;
+answer_without_option({starting, Progress}) when Progress =/= started -> booting;
+answer_without_option(_) -> true.
+
+publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
+    IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
+    Others = [Node || Node <- maps:keys(Ready), not is_map_key(Node, Unfit)],
+    ets:insert(?MODULE, {nodes, lists:sort([node() || IsReady] ++ Others)}),
+    announce(IsReady),
+    State.
+
+%% The message carries no answer, so it doesn't matter in which order two of them arrive.
+announce(IsReady) ->
+    case persistent_term:get(?ANSWER, none) of
+        IsReady ->
+            ok;
+        _ ->
+            persistent_term:put(?ANSWER, IsReady),
+            Tell = fun(Node) -> spawn(erlang, send, [{?MODULE, Node}, {ask, node()}, [noconnect]]) end,
+            lists:foreach(Tell, nodes())
+    end.
+
+set(Node, true, Nodes) -> Nodes#{Node => true};
+set(Node, false, Nodes) -> maps:remove(Node, Nodes).

@@ -1,0 +1,274 @@
+%% Turns a strategy that libcluster runs into a source of members.
+%%
+%% libcluster gives each strategy three functions: `connect`, `disconnect` and `list_nodes`. The strategy receives
+%% ours, which only keep a list of the nodes it wants. cluster-host reads that list with its strategy `file`, and then
+%% treats the nodes like any others. In particular, it decides when to call the topology's real functions, which
+%% `disconnect_after` depends on.
+-module(cluster_host_source).
+-behaviour(gen_server).
+
+-export([directory_prefix/0, file/1, wrap/1]).
+-export([start_link/2, follow/2, end_start/1, await_attempts/1]).
+-export([connect/2, disconnect/2, list_nodes/1]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+-export([listed/2]).
+-export_type([source/0]).
+
+-include_lib("kernel/include/file.hrl").
+
+%% `name` is the topology's name in cluster-host, and `functions` are the ones that the user configured.
+-type source() :: #{name := binary(), directory := binary(), functions := cluster_host_config:functions()}.
+
+%% A strategy never tells us that it has dropped a dead node, because libcluster disconnects only connected nodes. So a
+%% node stays listed for this long after it was last connected or asked for. Some strategies ask only once, so this has
+%% to cover every outage that Erlang's tick would have ridden out (75 s), and the longest wait of `disconnect_after` (90 s).
+-define(LISTED_MS, 120000).
+%% Above this number, the nodes that are no longer listed are forgotten.
+-define(REMEMBERED_MAX, 10000).
+-define(REFRESH_MS, 5000).
+%% How long `connect` waits for an outcome. This is cluster-host's default deadline for an attempt.
+-define(ATTEMPT_MS_MAX, 5000).
+-define(POLL_MS, 10).
+
+-record(state, {
+    source :: cluster_host_secret:hidden(source()),
+    %% The server `cluster_host`, which starts after this process.
+    server :: pid() | undefined,
+    %% When each of the strategy's nodes was last connected or asked for. A node that is no longer listed stays in
+    %% here, so that it becomes a member again if it connects to us.
+    seen = #{} :: #{node() => integer()},
+    %% A strategy that compares its nodes with `Node.list()` never asks for one that connected to us first. So until the
+    %% strategy calls our `list_nodes`, every node that connects is presumed to be one of its own. These are the ones it
+    %% hasn't asked for.
+    presumed = [] :: [node()] | off,
+    %% Many strategies connect in `init`, where a dead node must not hold up the application beyond `start_timeout`.
+    start_deadline :: integer() | undefined,
+    last_write = ok :: ok | {error, term()}
+}).
+
+%% Returns the start of a unique path for the lists of one instance, or `nil` if no directory is writable. A container
+%% with a read-only root file system usually still has /dev/shm.
+-spec directory_prefix() -> binary() | nil.
+directory_prefix() ->
+    Candidates = [os:getenv("TMPDIR", ""), os:getenv("TEMP", ""), "/tmp", "/dev/shm"],
+    {Random, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
+    case lists:filter(fun is_writable/1, Candidates) of
+        [] -> nil;
+        [Parent | _] -> unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
+    end.
+
+is_writable(Directory) ->
+    case file:read_file_info(Directory) of
+        {ok, #file_info{type = directory, access = read_write}} -> true;
+        _ -> false
+    end.
+
+%% Returns the path of the list in a source's directory.
+-spec file(binary()) -> binary().
+file(Directory) ->
+    filename:join(Directory, "nodes.json").
+
+%% Returns the functions that the strategy receives.
+-spec wrap(source()) -> [{atom(), {module(), atom(), list()}}].
+wrap(Source) ->
+    [{Function, {?MODULE, Function, [Source]}} || Function <- [connect, disconnect, list_nodes]].
+
+-spec start_link(cluster_host_secret:hidden(source()), non_neg_integer()) -> {ok, pid()} | {error, term()}.
+start_link(Hidden, StartTimeout) ->
+    gen_server:start_link({local, process(cluster_host_secret:reveal(Hidden))}, ?MODULE, {Hidden, StartTimeout}, []).
+
+%% Tells the source which server knows the outcome of its attempts.
+-spec follow(source(), pid()) -> ok.
+follow(Source, Server) ->
+    gen_server:call(process(Source), {follow, Server}, infinity).
+
+%% Tells the source that the application no longer waits for the strategy's `init`.
+-spec end_start(source()) -> ok.
+end_start(Source) ->
+    gen_server:call(process(Source), end_start, infinity).
+
+%% Waits until cluster-host has tried each listed node. There is no time limit.
+-spec await_attempts(source()) -> ok.
+await_attempts(#{name := Name} = Source) ->
+    {Server, Listed} = gen_server:call(process(Source), listed, infinity),
+    case Listed -- maps:keys(outcomes(Server, Name)) of
+        [] ->
+            ok;
+        _ ->
+            timer:sleep(?POLL_MS),
+            await_attempts(Source)
+    end.
+
+%% Adds a node, and returns whether it is connected, like `net_kernel:connect_node/1`.
+-spec connect(source(), node()) -> boolean() | ignored.
+connect(#{name := Name, functions := #{connect := Connect}} = Source, Node) ->
+    case is_node_name(Node) of
+        true ->
+            {Server, Deadline} = gen_server:call(process(Source), {add, Node}, infinity),
+            case is_alive() of
+                true -> lists:member(Node, connected(Source)) orelse await_outcome(Server, Name, Node, Deadline);
+                false -> ignored
+            end;
+        %% One such name would invalidate the whole list. The real function fails, and libcluster logs the name.
+        false ->
+            cluster_host_connector:call(Connect, [Node])
+    end.
+
+%% Removes a node. What happens to its connection is up to cluster-host, as with any other strategy.
+-spec disconnect(source(), node()) -> true.
+disconnect(Source, Node) ->
+    gen_server:call(process(Source), {remove, Node}, infinity).
+
+%% Returns the connected nodes that the strategy has asked for. libcluster calls `connect` only for nodes that are
+%% missing here, so with all connected nodes, we'd never hear about one that connected to us first.
+-spec list_nodes(source()) -> [node()].
+list_nodes(Source) ->
+    gen_server:call(process(Source), {known, connected(Source)}, infinity).
+
+process(#{directory := Directory}) ->
+    binary_to_atom(filename:basename(Directory), utf8).
+
+connected(#{functions := #{list_nodes := List}}) ->
+    cluster_host_connector:call(List, []).
+
+is_node_name(Node) ->
+    Part = "[^@\\p{Z}\\p{Cc}]+",
+    is_atom(Node) andalso re:run(atom_to_binary(Node, utf8), ["\\A", Part, "@", Part, "\\z"], [unicode]) =/= nomatch.
+
+await_outcome(Server, Name, Node, Deadline) ->
+    case now_ms() < Deadline andalso outcomes(Server, Name) of
+        false ->
+            false;
+        #{Node := IsConnected} ->
+            IsConnected;
+        #{} ->
+            timer:sleep(?POLL_MS),
+            await_outcome(Server, Name, Node, Deadline)
+    end.
+
+%% Returns whether each of a topology's members is connected, unless its first attempt is still in flight.
+outcomes(Server, Name) ->
+    maps:from_list([
+        {Node, Connection =:= <<"up">>}
+     || #{name := Node, topologies := Topologies} <- gen_server:call(Server, members, infinity),
+        #{name := Topology, connection := Connection} <- Topologies,
+        Topology =:= Name,
+        Connection =/= <<"connecting">>
+    ]).
+
+init({Hidden, StartTimeout}) ->
+    process_flag(trap_exit, true),
+    #{directory := Directory} = cluster_host_secret:reveal(Hidden),
+    %% A predecessor that was killed leaves its directory behind.
+    _ = file:del_dir_r(Directory),
+    ok = net_kernel:monitor_nodes(true),
+    erlang:send_after(?REFRESH_MS, self(), refresh),
+    {ok, publish(#state{source = Hidden, start_deadline = now_ms() + StartTimeout})}.
+
+handle_call({follow, Server}, _From, State) ->
+    {reply, ok, State#state{server = Server}};
+handle_call(end_start, _From, State) ->
+    {reply, ok, presume(nodes(), State#state{start_deadline = undefined})};
+handle_call(listed, _From, #state{server = Server, seen = Seen} = State) ->
+    {reply, {Server, listed(Seen, now_ms())}, State};
+handle_call({known, Nodes}, _From, #state{seen = Seen, presumed = off} = State) ->
+    {reply, [Node || Node <- Nodes, is_map_key(Node, Seen)], State};
+handle_call({known, _} = Request, From, #state{seen = Seen, presumed = Presumed} = State) ->
+    handle_call(Request, From, publish(State#state{seen = maps:without(Presumed, Seen), presumed = off}));
+handle_call({add, Node}, _From, #state{server = Server} = State) when Node =:= node() ->
+    {reply, {Server, now_ms()}, State};
+handle_call({add, Node}, _From, #state{server = Server, seen = Seen, presumed = Presumed} = State) ->
+    Now = now_ms(),
+    Added = State#state{seen = Seen#{Node => Now}, presumed = case Presumed of off -> off; _ -> Presumed -- [Node] end},
+    case listed(maps:with([Node], Seen), Now) of
+        [] -> {reply, {Server, attempt_deadline(Now, State)}, publish(Added)};
+        %% cluster-host is already retrying this node, so there is no new outcome to wait for.
+        [Node] -> {reply, {Server, Now}, Added}
+    end;
+handle_call({remove, Node}, _From, #state{seen = Seen} = State) ->
+    {reply, true, publish(State#state{seen = maps:remove(Node, Seen)})}.
+
+handle_cast(_, State) ->
+    {noreply, State}.
+
+%% The list is written even if it hasn't changed. That retries a failed write, and keeps cleaners of /tmp away from it.
+handle_info(refresh, #state{seen = Seen} = State) ->
+    erlang:send_after(?REFRESH_MS, self(), refresh),
+    Now = now_ms(),
+    Renewed = maps:merge(Seen, maps:from_keys(connected_among(maps:keys(Seen), State), Now)),
+    Kept =
+        case map_size(Renewed) > ?REMEMBERED_MAX of
+            true -> maps:with(listed(Renewed, Now), Renewed);
+            false -> Renewed
+        end,
+    {noreply, publish(State#state{seen = Kept})};
+handle_info({nodeup, Node}, #state{start_deadline = undefined} = State) ->
+    {noreply, presume([Node], State)};
+handle_info(_, State) ->
+    {noreply, State}.
+
+terminate(_Reason, #state{source = Hidden}) ->
+    #{directory := Directory} = cluster_host_secret:reveal(Hidden),
+    file:del_dir_r(Directory).
+
+presume(_, #state{presumed = off} = State) ->
+    State;
+presume(Nodes, #state{seen = Seen, presumed = Presumed} = State) ->
+    New = connected_among(Nodes -- maps:keys(Seen), State),
+    Added = maps:merge(Seen, maps:from_keys(New, now_ms())),
+    publish(State#state{seen = Added, presumed = [Node || Node <- New ++ (Presumed -- New), is_map_key(Node, Added)]}).
+
+%% cluster-host calls the same function, and reports its failures.
+connected_among(Nodes, #state{source = Hidden}) ->
+    try maps:from_keys(connected(cluster_host_secret:reveal(Hidden)), true) of
+        Connected -> [Node || Node <- Nodes, is_map_key(Node, Connected), is_node_name(Node)]
+    catch
+        _:_ -> []
+    end.
+
+attempt_deadline(Now, #state{start_deadline = undefined}) -> Now + ?ATTEMPT_MS_MAX;
+attempt_deadline(Now, #state{start_deadline = Deadline}) -> min(Now + ?ATTEMPT_MS_MAX, Deadline).
+
+%% Returns the nodes that are listed at this time.
+-spec listed(#{node() => integer()}, integer()) -> [node()].
+listed(Seen, Now) ->
+    [Node || {Node, At} <- maps:to_list(Seen), Now - At < ?LISTED_MS].
+
+publish(#state{source = Hidden, seen = Seen, last_write = Before} = State) ->
+    #{name := Name, directory := Directory} = cluster_host_secret:reveal(Hidden),
+    %% cluster-host takes an empty list for a broken source, and would keep the last member for minutes.
+    Nodes = [node() || is_alive()] ++ listed(Seen, now_ms()),
+    Result = write(Directory, cluster_host_json:encode([atom_to_binary(Node, utf8) || Node <- Nodes])),
+    case Result of
+        Before ->
+            ok;
+        ok ->
+            logger:info("cluster-host: topologies.~ts: the list of nodes can be written again", [Name]);
+        {error, Reason} ->
+            Format = "cluster-host: topologies.~ts: cannot write the list of nodes in ~ts: ~ts; new nodes are not "
+                "connected until you repair this directory, or set TMPDIR to another one",
+            logger:error(Format, [Name, Directory, file:format_error(Reason)])
+    end,
+    State#state{last_write = Result}.
+
+%% Whoever can change the list decides which machines we shake hands with, so the directory is private. cluster-host
+%% reads a renamed file immediately, and never sees half of it.
+write(Directory, Content) ->
+    New = filename:join(Directory, "new"),
+    _ = file:make_dir(Directory),
+    until_error([
+        fun() -> file:change_mode(Directory, 8#700) end,
+        fun() -> file:write_file(New, Content, [raw]) end,
+        fun() -> file:rename(New, file(Directory)) end
+    ]).
+
+until_error([]) ->
+    ok;
+until_error([Step | Steps]) ->
+    case Step() of
+        ok -> until_error(Steps);
+        Error -> Error
+    end.
+
+now_ms() ->
+    erlang:monotonic_time(millisecond).

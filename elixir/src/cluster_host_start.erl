@@ -1,0 +1,83 @@
+%% What the start of `ClusterHost` waits for, once its processes are running.
+-module(cluster_host_start).
+-export([await/3]).
+
+%% Time for a strategy's first timer to fire, and for answers to its first heartbeat. cluster-host gives gossip the same.
+-define(STRATEGY_MS, 100).
+-define(UNTRIED, "each node was tried").
+-define(UNSYNCHRONIZED,
+    "global had synchronized, so a global name may be registered twice; look for a connected node that is paused or unreachable"
+).
+
+%% Returns when the next child can rely on the cluster, or with a warning at the deadline.
+-spec await(pid(), map(), integer()) -> ok.
+await(_, #{start_timeout := 0}, _) ->
+    ok;
+await(Instance, #{start_timeout := Timeout} = Options, Deadline) ->
+    Steps = [
+        {fun() -> await_strategies(Instance, Options) end, ?UNTRIED},
+        {fun sync_global/0, ?UNSYNCHRONIZED},
+        {fun() -> await_readiness(Options) end, "each node had said whether it is ready"}
+    ],
+    case lists:dropwhile(fun({Step, _}) -> finishes(Step, Deadline) end, Steps) of
+        [] -> ok;
+        [{_, Goal} | _] -> logger:warning("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
+    end.
+
+%% No step has a time limit of its own, so each one runs in a process that can be killed.
+finishes(Step, Deadline) ->
+    case Deadline - erlang:monotonic_time(millisecond) of
+        Left when Left > 0 ->
+            {Pid, Monitor} = spawn_monitor(Step),
+            receive
+                {'DOWN', Monitor, _, _, _} -> true
+            after Left ->
+                demonitor(Monitor, [flush]),
+                exit(Pid, kill),
+                false
+            end;
+        _ ->
+            false
+    end.
+
+%% cluster-host has already waited for its own strategies. Those of libcluster don't say when they have looked for
+%% nodes, but most do so in `init` or right after it.
+await_strategies(Instance, Options) ->
+    Sources = cluster_host_config:sources(Options),
+    case Sources =/= [] andalso not cluster_host_config:is_alone(Options) of
+        true ->
+            timer:sleep(?STRATEGY_MS),
+            [await_callbacks(Pid) || {libcluster, Pid, _, _} <- supervisor:which_children(Instance), is_pid(Pid)],
+            lists:foreach(fun cluster_host_source:await_attempts/1, Sources);
+        false ->
+            ok
+    end.
+
+%% A `gen_server` answers a system message only between two callbacks, so the answer shows that a running lookup has
+%% finished. Other kinds of processes might never answer.
+await_callbacks(Pid) ->
+    case proc_lib:translate_initial_call(Pid) of
+        {supervisor, _, _} -> [await_callbacks(Child) || {_, Child, _, _} <- supervisor:which_children(Pid), is_pid(Child)];
+        {_, init, 1} -> try sys:statistics(Pid, get, infinity) catch exit:_ -> ended end;
+        _ -> unknown
+    end.
+
+%% Until `global` has exchanged names with the cluster, it lets this node register names that already have an owner, and
+%% later kills one of the two. It also connects the peers of each peer, which then have to be synchronized too.
+sync_global() ->
+    Nodes = nodes(),
+    %% Without `connect_all`, `global` exchanges nothing, and the call would never return.
+    case Nodes =/= [] andalso connects_all() of
+        true ->
+            _ = global:sync(),
+            nodes() -- Nodes =:= [] orelse sync_global();
+        false ->
+            true
+    end.
+
+%% Before OTP 25.1, `connect_all` was only a flag.
+connects_all() ->
+    application:get_env(kernel, connect_all, init:get_argument(connect_all) =/= {ok, [["false"]]}).
+
+await_readiness(#{readiness := true}) -> cluster_host_readiness:await_answers();
+await_readiness(_) -> ok.

@@ -1,0 +1,163 @@
+defmodule CustomStrategyTest do
+  @moduledoc "Strategies that are written in Elixir, and `ClusterHost.Strategy` under libcluster's supervisor."
+  use ExUnit.Case, async: true
+  import TestNode
+
+  # Longer than the time limit of a call to a node, so a start that waits for it fails the test.
+  @never 600_000
+
+  defp own(config, more \\ []), do: [topologies: [own: [strategy: Shop.Strategy, config: config] ++ more]]
+
+  defp start_own(name, options) do
+    node = TestLibcluster.start(name)
+    start_child(node, ClusterHost.child_spec(options ++ [start_timeout: @never]))
+    node
+  end
+
+  defp wait_for_state(node, other, state), do: wait_until(fn -> member(node, other)[:state] == state end)
+
+  test "its nodes are members, with events, draining and disconnect_after" do
+    guarded = [failure_detector: [disconnect_after: 3_000]]
+    a = start_own("a", own([nodes: []], prune: [after: 0]) ++ guarded)
+    follow(a)
+    b = start_own("b", own(nodes: [a.name]) ++ guarded)
+    assert others(b) == [a.name]
+
+    # `b` has connected first, and `a` must still hear about it from its strategy.
+    assert others(a) == []
+    assert call(a, Shop.Strategy, :connect, [[b.name]]) == :ok
+    wait_until(fn -> {:node_up, b.name} in events(a) end)
+    wait_until(fn -> call(a, ClusterHost, :disconnect_status, []).status == :in_effect end)
+
+    # This strategy never asks twice, so the list has to outlast the daemon.
+    kill([daemon(a)])
+    :ok = call(b, ClusterHost, :drain, [])
+    wait_for_state(a, b, :leaving)
+    :ok = call(b, ClusterHost, :cancel_drain, [])
+    wait_for_state(a, b, :up)
+
+    assert call(a, Shop.Strategy, :disconnect, [[b.name]]) == :ok
+    wait_until(fn -> {:node_left, b.name} in events(a) end)
+
+    kill([a.pid])
+    wait_for_state(b, a, :down)
+    returned = start("#{a.name}")
+    wait_for_cluster([returned, b])
+  end
+
+  test "the user's functions make the connections, and the strategy learns the outcome" do
+    a = TestLibcluster.start("a")
+    b = start("b")
+    functions = [connect: {:net_kernel, :hidden_connect_node, []}, list_nodes: {:erlang, :nodes, [:hidden]}]
+    start_child(a, ClusterHost.child_spec(own([nodes: []], functions)))
+
+    assert {:error, failed} = call(a, Shop.Strategy, :connect, [[:"absent@127.0.0.1", :"no name", b.name]])
+    assert Enum.sort(Keyword.keys(failed)) == [:"absent@127.0.0.1", :"no name"]
+    assert call(a, :erlang, :nodes, [:hidden]) == [b.name]
+    assert others(a) == [:"absent@127.0.0.1", b.name]
+  end
+
+  test "the start waits for a lookup that follows init, and for the global names behind it" do
+    a = start("a")
+    :yes = call(a, :global, :register_name, [:singleton, call(a, :erlang, :whereis, [:init])])
+    b = TestLibcluster.start("b")
+    next = {Agent, :start_link, [:global, :registered_names, [], [name: :next]]}
+    options = own(nodes: [a.name], delay: 400) ++ [start_timeout: @never]
+    start_tree(b, [{ClusterHost, options}, %{id: :next, start: next}])
+    assert call(b, :sys, :get_state, [:next]) == [:singleton]
+  end
+
+  test "nodes that never answer don't hold up a strategy's init beyond start_timeout" do
+    a = TestLibcluster.start("a")
+    define(a, "defmodule Stuck do def connect(_), do: Process.sleep(:infinity) end")
+    # Waiting for each of them in turn would exceed the time limit of the call.
+    nodes = for number <- 1..20, do: :"stuck#{number}@127.0.0.1"
+
+    start_child(
+      a,
+      ClusterHost.child_spec(own([nodes: nodes], connect: {Stuck, :connect, []}) ++ [start_timeout: 300])
+    )
+
+    assert log(a) =~ "(start_timeout), before each node was tried"
+    wait_until(fn -> others(a) == Enum.sort(nodes) end)
+  end
+
+  test "a strategy that ignores list_nodes has the nodes that connect to it" do
+    [early, late] = for name <- ~w(early late), do: start(name)
+    a = TestLibcluster.start("a")
+    assert call(early, :net_kernel, :connect_node, [a.name])
+    start_child(a, ClusterHost.child_spec(own([], prune: [after: 0])))
+    assert call(late, :net_kernel, :connect_node, [a.name])
+    wait_until(fn -> others(a) == [early.name, late.name] end)
+
+    # Once it does use `list_nodes`, only its own word counts.
+    assert call(a, Shop.Strategy, :connect, [[late.name]]) == :ok
+    wait_until(fn -> others(a) == [late.name] end)
+  end
+
+  test "a lost node stays listed for longer than Erlang's tick would wait, but not for good" do
+    assert :cluster_host_source.listed(%{lost: 0}, 90_000) == [:lost]
+    assert :cluster_host_source.listed(%{lost: 0, asked_for_again: 60_000}, 120_000) == [:asked_for_again]
+  end
+
+  @tag :tmp_dir
+  test "the list is private, survives its removal, and ends with the node", %{tmp_dir: directory} do
+    a = TestLibcluster.start("a", env: [{~c"TMPDIR", to_charlist(directory)}])
+    start_child(a, ClusterHost.child_spec(own(nodes: [])))
+    [list] = Path.wildcard("#{directory}/*")
+    assert Bitwise.band(File.stat!(list).mode, 0o777) == 0o700
+
+    File.rm_rf!(list)
+    b = start("b")
+    call(a, Shop.Strategy, :connect, [[b.name]])
+    wait_for_cluster([a, b])
+    stop(a)
+    assert File.ls!(directory) == []
+  end
+
+  describe "under Cluster.Supervisor" do
+    defp ours(config, more \\ []),
+      do: [
+        shop:
+          [
+            strategy: ClusterHost.Strategy,
+            config: [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]]] ++ config
+          ] ++ more
+      ]
+
+    defp supervisor(topologies, options \\ []),
+      do: %{id: make_ref(), start: {Cluster.Supervisor, :start_link, [[topologies, options]]}}
+
+    test "an option in config is applied" do
+      a = TestLibcluster.start("a")
+      start_child(a, supervisor(ours(failure_detector: true, readiness: true), name: Shop.Cluster))
+      wait_until(fn -> call(a, ClusterHost, :explain, [:"b@127.0.0.1"]) =~ "unanswered" end)
+      assert call(a, ClusterHost, :ready_nodes, []) == []
+      refute log(a) =~ "drops"
+    end
+
+    test "an option that libcluster would drop is an error" do
+      a = TestLibcluster.start("a")
+      start_child(a, supervisor(ours([], failure_detector: true), readiness: true))
+      wait_for_log(a, "topologies.shop.failure_detector: Cluster.Supervisor drops this option")
+      wait_for_log(a, "cluster-host: readiness: Cluster.Supervisor drops this option")
+
+      # The start can fail only for what the strategy can see.
+      configured = ours([], failure_detector: true)
+      :ok = call(a, :application, :set_env, [:libcluster, :topologies, configured])
+
+      for {topologies, text} <- [
+            {configured, "topologies.shop.failure_detector: Cluster.Supervisor drops this option"},
+            {ours(failure_detector: [disconnect_after: 0]), "replace Cluster.Supervisor with ClusterHost"}
+          ] do
+        assert {:error, reason} = call(a, :supervisor, :start_child, [:tests, supervisor(topologies)])
+        assert inspect(reason) =~ text
+      end
+    end
+
+    test "the same topologies run once ClusterHost replaces the supervisor" do
+      a = start_clustered("a", [ours([]), [failure_detector: [disconnect_after: 0]]])
+      assert others(a) == [:"b@127.0.0.1"]
+    end
+  end
+end

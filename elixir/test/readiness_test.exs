@@ -1,0 +1,126 @@
+defmodule ReadinessTest do
+  @moduledoc "Which nodes are in `ClusterHost.ready_nodes/0`. `DeployTest` routes requests by that list."
+  use ExUnit.Case, async: true
+  import TestNode
+
+  @child ClusterHost.Ready.child_spec(grace_period: 0)
+
+  defp options(nodes),
+    do: [
+      readiness: true,
+      topologies: [shop: [strategy: Cluster.Strategy.Epmd, config: [hosts: Enum.map(nodes, & &1.name)]]]
+    ]
+
+  defp ready(node), do: call(node, ClusterHost, :ready_nodes, [])
+
+  defp wait_for_ready(observers, nodes) do
+    names = Enum.sort(Enum.map(nodes, & &1.name))
+    for observer <- observers, do: wait_until(fn -> ready(observer) == names end)
+  end
+
+  defp start_ready(bases, more \\ []) do
+    nodes = Enum.map(bases, &start/1)
+    for node <- nodes, do: start_tree(node, [{ClusterHost, options(nodes) ++ more}, @child])
+    wait_for_ready(nodes, nodes)
+    nodes
+  end
+
+  test "a node is ready while its child runs and it doesn't drain, without the failure detector" do
+    [a] = start_ready(~w(a))
+    b = start_clustered("b", options([a]))
+    assert ready(b) == [a.name]
+    :ok = call(a, :cluster_host_readiness, :await_answers, [])
+    assert ready(a) == [a.name]
+
+    {:ok, child} = start_child(b, %{@child | id: :ready} |> Map.put(:restart, :temporary))
+    wait_for_ready([a, b], [a, b])
+    :ok = call(b, ClusterHost, :drain, [])
+    wait_for_ready([a, b], [a])
+    :ok = call(b, ClusterHost, :cancel_drain, [])
+    wait_for_ready([a, b], [a, b])
+
+    call(b, :erlang, :exit, [child, :kill])
+    wait_for_ready([a, b], [a])
+  end
+
+  test "the list calls no process, and survives restarts of the daemon, the server and ClusterHost" do
+    [a, b] = nodes = start_ready(~w(a b))
+    for name <- [:cluster_host, :cluster_host_readiness], do: :ok = call(a, :sys, :suspend, [name])
+    assert ready(a) == [a.name, b.name]
+    for name <- [:cluster_host, :cluster_host_readiness], do: :ok = call(a, :sys, :resume, [name])
+
+    kill([daemon(a)])
+    assert ready(a) == [a.name, b.name]
+    :ok = call(a, :sys, :terminate, [:cluster_host, :crash])
+    :ok = call(a, Supervisor, :terminate_child, [:shop, ClusterHost])
+    wait_for_ready([b], [b])
+    {:ok, _} = call(a, Supervisor, :restart_child, [:shop, ClusterHost])
+    wait_for_ready(nodes, nodes)
+  end
+
+  test "a member that the failure detector finds dead is not ready, although it is connected" do
+    [a, b] = start_ready(~w(a b), failure_detector: true)
+    wait_until(fn -> call(a, ClusterHost, :explain, [b.name]) =~ "  alive at" end)
+    paused = [b.pid, daemon(b)]
+    on_exit(fn -> kill(paused) end)
+    {_, 0} = System.cmd("kill", ["-STOP" | Enum.map(paused, &to_string/1)])
+    wait_for_ready([a], [a])
+    assert call(a, :erlang, :nodes, []) == [b.name]
+  end
+
+  test "a node without the option or the package is ready, and a hidden one is not" do
+    [a] = start_ready(~w(a))
+    old = start_clustered("old", Keyword.delete(options([a]), :readiness))
+    [plain, shell] = [start("plain", paths: []), start("shell", arguments: ["-hidden"])]
+    for node <- [plain, shell], do: assert(call(node, :net_kernel, :connect_node, [a.name]))
+    wait_for_ready([a], [a, old, plain])
+  end
+
+  # Other nodes can connect to a release long before its application has started `ClusterHost`.
+  @tag :tmp_dir
+  test "a node is not ready while it boots", %{tmp_dir: directory} do
+    [a] = start_ready(~w(a))
+    name = :"booting#{System.unique_integer([:positive])}@127.0.0.1"
+
+    # This boot script stops before its last step, until the boot process receives a message.
+    {:script, id, steps} = :erlang.binary_to_term(File.read!("#{:code.root_dir()}/bin/start_clean.boot"))
+    {:ok, tokens, _} = :erl_scan.string(~c"register(boot, self()), receive continue -> ok end.")
+    {:ok, wait} = :erl_parse.parse_exprs(tokens)
+    steps = List.insert_at(steps, -2, {:apply, {:erl_eval, :exprs, [wait, []]}})
+    File.write!("#{directory}/slow.boot", :erlang.term_to_binary({:script, id, steps}))
+    arguments = ~w(-noinput -name #{name} -setcookie test -boot) ++ ["#{directory}/slow"]
+
+    {:os_pid, pid} =
+      Port.info(Port.open({:spawn_executable, System.find_executable("erl")}, args: arguments), :os_pid)
+
+    on_exit(fn -> kill([pid]) end)
+
+    wait_until(fn -> call(a, :net_kernel, :connect_node, [name]) end)
+    wait_until(fn -> is_pid(call(a, :rpc, :call, [name, :erlang, :whereis, [:boot]])) end)
+    :ok = call(a, :cluster_host_readiness, :await_answers, [])
+    assert ready(a) == [a.name]
+    call(a, :erlang, :send, [{:boot, name}, :continue])
+    wait_for_ready([a], [a, %{name: name}])
+  end
+
+  test "the child and the list are refused without the option" do
+    a = start_clustered("a", topologies: [])
+    assert {:error, {error, _}} = call(a, ClusterHost.Ready, :start_link, [[]])
+    assert error.message =~ "has the option `readiness: true`"
+    assert {:error, {error, _}} = call(a, ClusterHost.Ready, :start_link, [[grace: 1]])
+    assert error.message =~ "the only option is `grace_period`"
+    assert_raise RuntimeError, ~r/readiness: true/, &ClusterHost.ready_nodes/0
+
+    start_child(a, %{ClusterHost.child_spec(options([a])) | id: :first})
+    assert {:error, {error, _}} = call(a, ClusterHost, :start_link, [options([a])])
+    assert error.message =~ "another ClusterHost on this node"
+  end
+
+  test "a node without a name is ready, and stays so when it gets one" do
+    a = start("a", distributed: false)
+    start_tree(a, [{ClusterHost, query: :ignore, readiness: true}, @child])
+    assert ready(a) == [:nonode@nohost]
+    {:ok, _} = call(a, :net_kernel, :start, [[a.name, :longnames]])
+    wait_for_ready([a], [a])
+  end
+end
