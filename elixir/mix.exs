@@ -38,6 +38,17 @@ defmodule ClusterHost.MixProject do
   defp hex({:ok, [%{repository: repository}]}) do
     [
       compilers: [:cluster_host | Mix.compilers()],
+      # Even with `only: :docs`, Mix would need Hex to load this project.
+      deps: if(Mix.env() == :docs, do: [{:ex_doc, "~> 0.40", only: :docs, runtime: false}], else: []),
+      name: "ClusterHost",
+      source_url: to_string(repository),
+      docs: [
+        main: "readme",
+        # `scripts/elixir-package.sh` copies the guides.
+        extras: ["README.md" | Enum.map(~w(elixir from-libcluster dead-machines erlang), &"guides/#{&1}.md")],
+        filter_modules: ~r/^Elixir\.ClusterHost/,
+        source_url_pattern: "#{repository}/blob/v#{@properties[:vsn]}/elixir/%{path}#L%{line}"
+      ],
       package: [
         files: ~w(lib src downloads.config install.escript mix.exs rebar.config README.md LICENSE),
         # With "gleam" in this list, Gleam would compile the package without running `install.escript`.

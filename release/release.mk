@@ -28,6 +28,11 @@ hex: ## Build the package for Hex in dist/hex/, which downloads the archives of 
 	scripts/elixir-package.sh dist/hex --checksums dist/SHA256SUMS
 	cd dist/hex; mix hex.build
 
+# Compiling the package would download its program, which the documentation doesn't need.
+.PHONY: hex-docs
+hex-docs: hex ## Build the pages for HexDocs in dist/hex/doc/, and fail on a broken reference. Needs Hex
+	cd dist/hex; export MIX_ENV=docs CLUSTER_HOST_PLATFORM=none; mix deps.get; mix docs --warnings-as-errors
+
 # Creates the package of each crate, in the order of publication, without compiling it.
 .PHONY: publishable
 publishable: ## Check that all crates can be published

@@ -19,7 +19,7 @@ for file in elixir/src/cluster_host.app.src elixir/gleam.toml; do
 done
 
 # `_build` stays, so that only changes are compiled.
-rm -rf "${1:?}"/{lib,priv,src,test,downloads.config}
+rm -rf "${1:?}"/{guides,lib,priv,src,test,downloads.config}
 mkdir -p "$1"
 cp -R "$root"/{elixir/.,LICENSE} "$1/"
 if [[ $2 != --checksums ]]; then
@@ -37,3 +37,19 @@ for platform in {x86_64,aarch64}-{linux,linux-dynamic,macos}; do
 done
 printf '#{version => "%s", repository => "%s", sha256 => #{%s\n}}.\n' "$version" "$repository" "$checksums" >"$1/downloads.config"
 sed "s|](\.\./|]($repository/blob/v$version/|g" "$root/elixir/README.md" >"$1/README.md"
+
+# The guides for HexDocs, which `mix.exs` lists too. Links between them stay, and all others lead to the repository.
+# The setup blocks and block options are only for the guide's tests.
+guides=(elixir from-libcluster dead-machines erlang)
+published=$(IFS='|' && echo "${guides[*]}")
+tree=$repository/blob/v$version
+mkdir "$1/guides"
+for guide in "${guides[@]}"; do
+    sed -E -e '/^<!-- sh$/,/^-->$/d' \
+        -e 's/^(```[a-z]+) .*/\1/' \
+        -e "s,]\(([a-z-]+\.md),]($tree/docs/guides/\1,g" \
+        -e "s,]\([^()]*/docs/guides/(($published)\.md),](\1,g" \
+        -e "s,]\(\.\./\.\./,]($tree/,g" \
+        -e "s,]\(\.\./,]($tree/docs/,g" \
+        "$root/docs/guides/$guide.md" >"$1/guides/$guide.md"
+done

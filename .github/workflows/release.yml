@@ -124,11 +124,12 @@ jobs:
         with: { otp-version: "29", elixir-version: "1.20" }
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: { name: checksums, path: dist }
-      - run: make hex
+      - run: make hex-docs
       - name: Download the published program, as a user does
         working-directory: dist/hex
         run: mix compile && _build/dev/lib/cluster_host/priv/cluster-host --version
       - working-directory: dist/hex
         env:
           HEX_API_KEY: ${{ secrets.HEX_API_KEY }}
-        run: mix hex.publish package --yes
+          MIX_ENV: docs
+        run: mix hex.publish --yes

@@ -55,6 +55,25 @@ defmodule InstallTest do
     assert output =~ ~s(:"release@127.0.0.1")
   end
 
+  test "the guides for HexDocs link only to each other and to the web", %{root: root} do
+    published = Path.wildcard("#{root}/package/guides/*.md")
+    assert [_, listed] = Regex.run(~r/~w\((.*)\), &"guides/, File.read!("mix.exs"))
+    assert Enum.map(published, &Path.basename(&1, ".md")) == Enum.sort(String.split(listed))
+
+    for page <- published do
+      text = File.read!(page)
+      refute text =~ ~r/<!--|^```\w+ /m
+
+      for [_, target] <- Regex.scan(~r/\]\(([^)#]+)/, text) do
+        case String.split(target, "/blob/v#{@version}/") do
+          [_, path] -> assert File.exists?(Path.join(System.fetch_env!("GUIDE_SOURCE"), path)), target
+          ["https://" <> _] -> :ok
+          [guide] -> assert "#{root}/package/guides/#{guide}" in published
+        end
+      end
+    end
+  end
+
   @tag :dynamic
   test "mix release carries a plugin in priv/", %{root: root} do
     write("#{root}/shop/mix.exs", @project)
