@@ -460,10 +460,12 @@ def print_strategy_times(deaths):
         if not built_in or not custom:
             return False
         ratio = median(custom) / median(built_in)
-        is_missed = ratio > CLOSING_RATIO_MAX
-        is_late |= is_missed and len(custom) >= runs_min
+        is_judged = len(custom) >= runs_min
+        is_missed = is_judged and ratio > CLOSING_RATIO_MAX
+        is_late |= is_missed
+        verdict = " **MISSED**" * is_missed if is_judged else f" (judged from {runs_min} runs)"
         cells = [f"{median(times):.2f} s, {max(times):.2f} s" for times in (built_in, custom)]
-        rows.append(f"| `{message}` | {len(custom)} | {' | '.join(cells)} | {ratio:.2f}{' **MISSED**' * is_missed} |")
+        rows.append(f"| `{message}` | {len(custom)} | {' | '.join(cells)} | {ratio:.2f}{verdict} |")
     print("\n| A machine dies | Runs | Built-in strategy: median, worst | Custom strategy: median, worst | Ratio of the medians |")
     print("|---|---|---|---|---|", *rows, sep="\n")
     return is_late
