@@ -311,7 +311,7 @@ correct(Members, #state{port = Port, unanswered_ticks = 0}) when is_port(Port) -
     Members;
 correct(Members, #state{functions = Hidden}) ->
     #{nil := Usual} = Functions = cluster_host_secret:reveal(Hidden),
-    IsUsual = lists:usort(maps:values(Functions)) =:= [Usual],
+    IsUsual = lists:usort([maps:remove(source, Each) || Each <- maps:values(Functions)]) =:= [Usual],
     Connected = maps:from_keys(nodes([this, connected]), true),
     Correct = fun
         (#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) -> Member#{state := down};

@@ -4,10 +4,12 @@
 -module(cluster_host_config).
 -export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1]).
 -export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1, supervisor_options/0]).
+-export([instance_options/0]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
--type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}}.
+%% A topology that libcluster runs also has a `source`, which decides whether a node may be connected.
+-type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}, source => cluster_host_source:source()}.
 %% Keys that lead to an option.
 -type path() :: [term()].
 %% What becomes of one topology. Without `topology` and `delegated`, it is idle.
@@ -38,9 +40,13 @@
     {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
 }).
 %% Options of this package, which cluster-host does not receive.
--define(OWN_OPTIONS, [name, program, plugin_directory, readiness, start_timeout, start_cookie, source_prefix]).
+-define(OWN_OPTIONS, [name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie, source_prefix]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
+%% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
+-define(INSTANCE_OPTIONS, [
+    api, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret, start_timeout
+]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
@@ -58,9 +64,12 @@
 options([Topologies]) when not is_tuple(Topologies) ->
     options([Topologies, []]);
 options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
-    Options = maps:without(?SUPERVISOR_OPTIONS, table([options], Supervisor)),
+    Given = table([options], Supervisor),
+    Options = maps:without(?SUPERVISOR_OPTIONS, Given),
     is_map_key(topologies, Options) andalso invalid([topologies], "is given twice; keep only the first argument", []),
-    options(Options#{topologies => Topologies});
+    %% These still apply to the strategies that libcluster runs.
+    Limits = maps:to_list(maps:with([max_restarts, max_seconds], Given)),
+    options(Options#{topologies => Topologies, restart_limits => Limits});
 options(Argument) ->
     Defaults = #{
         start_timeout => ?START_TIMEOUT_MS,
@@ -104,6 +113,11 @@ check_option(_, _) ->
 -spec supervisor_options() -> [atom()].
 supervisor_options() ->
     [name | ?SUPERVISOR_OPTIONS].
+
+%% Returns the options that belong to `ClusterHost`, and not to one of its topologies.
+-spec instance_options() -> [atom()].
+instance_options() ->
+    ?INSTANCE_OPTIONS.
 
 %% Returns whether an application environment starts a cluster.
 -spec has_source([{atom(), term()}]) -> boolean().
@@ -161,7 +175,7 @@ start_message(Options) ->
     Config = (maps:without([query | ?OWN_OPTIONS], Options))#{
         failure_detector => failure_detector(Options),
         node => (table([node], maps:get(node, Options, [])))#{name => node()},
-        topologies => maps:from_list([{Name, topology(Name, Topology, Options)} || #{name := Name, topology := Topology} <- Running])
+        topologies => maps:from_list([{Name, topology(Translation, Options)} || #{name := Name} = Translation <- Running])
     },
     #{
         protocols => ?PROTOCOLS,
@@ -173,7 +187,12 @@ start_message(Options) ->
 -spec functions(cluster_host:options()) -> #{binary() | nil => functions()}.
 functions(Options) ->
     Running = running(table([options], Options)),
-    maps:from_list([{nil, ?FUNCTIONS} | [{Name, functions_of(Topology)} || #{name := Name, topology := Topology} <- Running]]).
+    maps:from_list([{nil, ?FUNCTIONS} | [{Name, connector_functions(Translation)} || #{name := Name} = Translation <- Running]]).
+
+connector_functions(#{topology := Topology, directory := _} = Translation) ->
+    (functions_of(Topology))#{source => source(Translation)};
+connector_functions(#{topology := Topology}) ->
+    functions_of(Topology).
 
 %% Returns a line for each topology that is idle, and for each option that the translation leaves out.
 -spec warnings(map()) -> [unicode:chardata()].
@@ -226,8 +245,8 @@ check_readiness(#{readiness := true} = Options) ->
     IsReachable = Functions =:= [] orelse lists:any(fun makes_visible_connections/1, Functions),
     IsHidden andalso invalid([readiness], "cannot reach other nodes from a hidden node; remove this option, or --hidden", []),
     IsReachable orelse
-        invalid([readiness], "cannot reach the other nodes, because no topology makes visible Erlang connections; "
-            "remove this option, or the topology's `connect` and `list_nodes`", []),
+        invalid([readiness], "needs visible Erlang connections, but each topology makes hidden ones or has a `list_nodes` "
+            "function of its own; remove this option, or the topology's `connect` and `list_nodes`", []),
     whereis(cluster_host_readiness) =:= undefined orelse
         invalid([readiness], "another ClusterHost on this node already has this option; set it on only one", []);
 check_readiness(_) ->
@@ -303,6 +322,7 @@ translation(Name, Written, Options) ->
         %% Left over from `Cluster.Supervisor`. Its `config` is the real topology.
         <<"Elixir.ClusterHost.Strategy">> ->
             Inner = table(Path ++ [config], maps:get(config, Table, [])),
+            [misplaced(Path ++ [config, Key]) || Key <- ?INSTANCE_OPTIONS, not lists:member(maps:get(Key, Inner, nil), [nil, false])],
             translation(Name, maps:merge(maps:without([strategy, config], Table), Inner), Options);
         <<"Elixir.", _/binary>> when is_atom(map_get(strategy, Table)) ->
             cluster_host_libcluster:translate(Path, Written, Options);
@@ -319,19 +339,20 @@ check_detector_place(Path, Topology, Options) ->
 
 -spec misplaced(path()) -> no_return().
 misplaced(Path) ->
-    Example = case lists:last(Path) of disconnect_after -> "[disconnect_after: ...]"; failure_detector -> "..." end,
-    invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., failure_detector: ~s}", [Example]).
+    Example = case lists:last(Path) of disconnect_after -> "failure_detector: [disconnect_after: ...]"; Key -> [text(Key), ": ..."] end,
+    invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., ~s}", [Example]).
 
 functions_of(Topology) ->
     Given = maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology),
     maps:merge(?FUNCTIONS, maps:map(fun(_, Function) -> maps:get(Function, ?RENAMED_FUNCTIONS, Function) end, Given)).
 
-topology(Name, #{config := Config} = Topology, Options) ->
+topology(#{name := Name, topology := #{config := Config} = Topology} = Translation, Options) ->
+    HasSource = is_map_key(directory, Translation),
     Functions = functions_of(Topology),
     maps:foreach(fun(Key, Function) -> check_function([topologies, Name], Key, Function) end, Functions),
     Connect =
         case Functions of
-            Usual when Usual =:= ?FUNCTIONS -> stdio;
+            Usual when Usual =:= ?FUNCTIONS, not HasSource -> stdio;
             #{connect := {_, _, _}} -> #{stdio => #{label => Name}};
             %% A connector of cluster-host.
             #{connect := Connector} -> Connector

@@ -31,6 +31,11 @@ run(Request, Functions) ->
         Class:Reason:Stack -> #{error => failure(Class, Reason, Stack)}
     end.
 
+operate(#{<<"type">> := <<"connect">>} = Request, #{source := Source} = Functions) ->
+    case cluster_host_source:is_wanted(Source, node_name(Request)) of
+        true -> operate(Request, maps:remove(source, Functions));
+        false -> #{error => <<"its strategy is not asking for this node">>}
+    end;
 operate(#{<<"type">> := <<"connect">>} = Request, #{connect := Connect}) ->
     Node = node_name(Request),
     case lists:member(Connect, ?DISTRIBUTION) andalso not lists:member(Node, nodes(connected)) of

@@ -90,8 +90,9 @@ await_first_round(Server, Starter, Timeout) ->
 
 start_libcluster(Hidden) ->
     Options = cluster_host_secret:reveal(Hidden),
-    Started = apply('Elixir.Cluster.Supervisor', start_link, [[cluster_host_config:delegated(Options), []]]),
-    lists:foreach(fun cluster_host_source:end_start/1, cluster_host_config:sources(Options)),
+    Arguments = [cluster_host_config:delegated(Options), maps:get(restart_limits, Options, [])],
+    Started = apply('Elixir.Cluster.Supervisor', start_link, [Arguments]),
+    lists:foreach(fun cluster_host_source:end_init/1, cluster_host_config:sources(Options)),
     Started.
 
 checked_options(Argument) ->

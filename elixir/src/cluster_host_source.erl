@@ -8,7 +8,7 @@
 -behaviour(gen_server).
 
 -export([directory_prefix/0, file/1, wrap/1]).
--export([start_link/2, follow/2, end_start/1, await_attempts/1]).
+-export([start_link/2, follow/2, end_init/1, await_attempts/1, is_wanted/2]).
 -export([connect/2, disconnect/2, list_nodes/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export([listed/2]).
@@ -28,6 +28,9 @@
 -define(REFRESH_MS, 5000).
 %% How long `connect` waits for an outcome. This is cluster-host's default deadline for an attempt.
 -define(ATTEMPT_MS_MAX, 5000).
+%% During the start, all calls of `connect` together wait only this long. libcluster makes them one after the other, so
+%% a few dead nodes would otherwise use up `start_timeout` before the strategy has named a living one.
+-define(START_ATTEMPTS_MS_MAX, 1000).
 -define(POLL_MS, 10).
 
 -record(state, {
@@ -37,12 +40,15 @@
     %% When each of the strategy's nodes was last connected or asked for. A node that is no longer listed stays in
     %% here, so that it becomes a member again if it connects to us.
     seen = #{} :: #{node() => integer()},
-    %% A strategy that compares its nodes with `Node.list()` never asks for one that connected to us first. So until the
-    %% strategy calls our `list_nodes`, every node that connects is presumed to be one of its own. These are the ones it
-    %% hasn't asked for.
-    presumed = [] :: [node()] | off,
-    %% Many strategies connect in `init`, where a dead node must not hold up the application beyond `start_timeout`.
-    start_deadline :: integer() | undefined,
+    %% A strategy that compares its nodes with `Node.list()` never asks for one that connected to us first. So from the
+    %% end of its `init` until it calls our `list_nodes`, every node that connects is presumed to be one of its own.
+    presuming = later :: later | yes | no,
+    %% Such a node is a member for as long as its connection lasts. We never dial it, because the strategy may have
+    %% closed the connection itself.
+    presumed = [] :: [node()],
+    %% During the start: how long `connect` may wait, and from its first call on, until when.
+    start = over :: {budget, non_neg_integer()} | {deadline, integer()} | over,
+    start_timeout :: non_neg_integer(),
     last_write = ok :: ok | {error, term()}
 }).
 
@@ -82,15 +88,15 @@ start_link(Hidden, StartTimeout) ->
 follow(Source, Server) ->
     gen_server:call(process(Source), {follow, Server}, infinity).
 
-%% Tells the source that the application no longer waits for the strategy's `init`.
--spec end_start(source()) -> ok.
-end_start(Source) ->
-    gen_server:call(process(Source), end_start, infinity).
+%% Tells the source that the strategy has returned from `init`.
+-spec end_init(source()) -> ok.
+end_init(Source) ->
+    gen_server:call(process(Source), end_init, infinity).
 
 %% Waits until cluster-host has tried each listed node. There is no time limit.
 -spec await_attempts(source()) -> ok.
 await_attempts(#{name := Name} = Source) ->
-    {Server, Listed} = gen_server:call(process(Source), listed, infinity),
+    {Server, Listed} = gen_server:call(process(Source), await_attempts, infinity),
     case Listed -- maps:keys(outcomes(Server, Name)) of
         [] ->
             ok;
@@ -98,6 +104,11 @@ await_attempts(#{name := Name} = Source) ->
             timer:sleep(?POLL_MS),
             await_attempts(Source)
     end.
+
+%% Returns whether cluster-host may connect a node. It can ask before it has read that the node is no longer listed.
+-spec is_wanted(source(), node()) -> boolean().
+is_wanted(Source, Node) ->
+    gen_server:call(process(Source), {known, [Node]}, infinity) =/= [] orelse lists:member(Node, connected(Source)).
 
 %% Adds a node, and returns whether it is connected, like `net_kernel:connect_node/1`.
 -spec connect(source(), node()) -> boolean() | ignored.
@@ -123,6 +134,7 @@ disconnect(Source, Node) ->
 %% missing here, so with all connected nodes, we'd never hear about one that connected to us first.
 -spec list_nodes(source()) -> [node()].
 list_nodes(Source) ->
+    gen_server:cast(process(Source), stop_presuming),
     gen_server:call(process(Source), {known, connected(Source)}, infinity).
 
 process(#{directory := Directory}) ->
@@ -163,36 +175,39 @@ init({Hidden, StartTimeout}) ->
     _ = file:del_dir_r(Directory),
     ok = net_kernel:monitor_nodes(true),
     erlang:send_after(?REFRESH_MS, self(), refresh),
-    {ok, publish(#state{source = Hidden, start_deadline = now_ms() + StartTimeout})}.
+    Budget = min(?START_ATTEMPTS_MS_MAX, StartTimeout div 2),
+    {ok, publish(#state{source = Hidden, start = {budget, Budget}, start_timeout = StartTimeout})}.
 
 handle_call({follow, Server}, _From, State) ->
     {reply, ok, State#state{server = Server}};
-handle_call(end_start, _From, State) ->
-    {reply, ok, presume(nodes(), State#state{start_deadline = undefined})};
-handle_call(listed, _From, #state{server = Server, seen = Seen} = State) ->
-    {reply, {Server, listed(Seen, now_ms())}, State};
-handle_call({known, Nodes}, _From, #state{seen = Seen, presumed = off} = State) ->
+handle_call(end_init, _From, #state{presuming = Presuming, start_timeout = Timeout} = State) ->
+    %% Usually `await_attempts` ends the start, but nobody calls it after a restart of this process.
+    erlang:send_after(Timeout, self(), end_start),
+    {reply, ok, presume(nodes(), State#state{presuming = case Presuming of later -> yes; _ -> Presuming end})};
+handle_call(await_attempts, _From, #state{server = Server, seen = Seen} = State) ->
+    {reply, {Server, listed(Seen, now_ms())}, State#state{start = over}};
+handle_call({known, Nodes}, _From, #state{seen = Seen} = State) ->
     {reply, [Node || Node <- Nodes, is_map_key(Node, Seen)], State};
-handle_call({known, _} = Request, From, #state{seen = Seen, presumed = Presumed} = State) ->
-    handle_call(Request, From, publish(State#state{seen = maps:without(Presumed, Seen), presumed = off}));
 handle_call({add, Node}, _From, #state{server = Server} = State) when Node =:= node() ->
     {reply, {Server, now_ms()}, State};
+handle_call({add, _} = Request, From, #state{start = {budget, Budget}} = State) ->
+    handle_call(Request, From, State#state{start = {deadline, now_ms() + Budget}});
 handle_call({add, Node}, _From, #state{server = Server, seen = Seen, presumed = Presumed} = State) ->
     Now = now_ms(),
-    Added = State#state{seen = Seen#{Node => Now}, presumed = case Presumed of off -> off; _ -> Presumed -- [Node] end},
+    Added = State#state{seen = Seen#{Node => Now}, presumed = Presumed -- [Node]},
     case listed(maps:with([Node], Seen), Now) of
         [] -> {reply, {Server, attempt_deadline(Now, State)}, publish(Added)};
         %% cluster-host is already retrying this node, so there is no new outcome to wait for.
         [Node] -> {reply, {Server, Now}, Added}
     end;
-handle_call({remove, Node}, _From, #state{seen = Seen} = State) ->
-    {reply, true, publish(State#state{seen = maps:remove(Node, Seen)})}.
+handle_call({remove, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
+    {reply, true, publish(State#state{seen = maps:remove(Node, Seen), presumed = Presumed -- [Node]})}.
 
-handle_cast(_, State) ->
-    {noreply, State}.
+handle_cast(stop_presuming, State) ->
+    {noreply, State#state{presuming = no}}.
 
 %% The list is written even if it hasn't changed. That retries a failed write, and keeps cleaners of /tmp away from it.
-handle_info(refresh, #state{seen = Seen} = State) ->
+handle_info(refresh, #state{seen = Seen, presumed = Presumed} = State) ->
     erlang:send_after(?REFRESH_MS, self(), refresh),
     Now = now_ms(),
     Renewed = maps:merge(Seen, maps:from_keys(connected_among(maps:keys(Seen), State), Now)),
@@ -201,9 +216,13 @@ handle_info(refresh, #state{seen = Seen} = State) ->
             true -> maps:with(listed(Renewed, Now), Renewed);
             false -> Renewed
         end,
-    {noreply, publish(State#state{seen = Kept})};
-handle_info({nodeup, Node}, #state{start_deadline = undefined} = State) ->
+    {noreply, publish(State#state{seen = Kept, presumed = connected_among(Presumed, State)})};
+handle_info({nodeup, Node}, State) ->
     {noreply, presume([Node], State)};
+handle_info({nodedown, Node}, #state{presumed = Presumed} = State) when Presumed =/= [] ->
+    {noreply, publish(State#state{presumed = Presumed -- [Node]})};
+handle_info(end_start, State) ->
+    {noreply, State#state{start = over}};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -211,12 +230,11 @@ terminate(_Reason, #state{source = Hidden}) ->
     #{directory := Directory} = cluster_host_secret:reveal(Hidden),
     file:del_dir_r(Directory).
 
-presume(_, #state{presumed = off} = State) ->
-    State;
-presume(Nodes, #state{seen = Seen, presumed = Presumed} = State) ->
-    New = connected_among(Nodes -- maps:keys(Seen), State),
-    Added = maps:merge(Seen, maps:from_keys(New, now_ms())),
-    publish(State#state{seen = Added, presumed = [Node || Node <- New ++ (Presumed -- New), is_map_key(Node, Added)]}).
+presume(Nodes, #state{presuming = yes, seen = Seen, presumed = Presumed} = State) ->
+    New = connected_among(Nodes -- (Presumed ++ maps:keys(Seen)), State),
+    publish(State#state{presumed = New ++ Presumed});
+presume(_, State) ->
+    State.
 
 %% cluster-host calls the same function, and reports its failures.
 connected_among(Nodes, #state{source = Hidden}) ->
@@ -226,18 +244,18 @@ connected_among(Nodes, #state{source = Hidden}) ->
         _:_ -> []
     end.
 
-attempt_deadline(Now, #state{start_deadline = undefined}) -> Now + ?ATTEMPT_MS_MAX;
-attempt_deadline(Now, #state{start_deadline = Deadline}) -> min(Now + ?ATTEMPT_MS_MAX, Deadline).
+attempt_deadline(Now, #state{start = over}) -> Now + ?ATTEMPT_MS_MAX;
+attempt_deadline(_, #state{start = {deadline, Deadline}}) -> Deadline.
 
 %% Returns the nodes that are listed at this time.
 -spec listed(#{node() => integer()}, integer()) -> [node()].
 listed(Seen, Now) ->
     [Node || {Node, At} <- maps:to_list(Seen), Now - At < ?LISTED_MS].
 
-publish(#state{source = Hidden, seen = Seen, last_write = Before} = State) ->
+publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = Before} = State) ->
     #{name := Name, directory := Directory} = cluster_host_secret:reveal(Hidden),
     %% cluster-host takes an empty list for a broken source, and would keep the last member for minutes.
-    Nodes = [node() || is_alive()] ++ listed(Seen, now_ms()),
+    Nodes = [node() || is_alive()] ++ listed(Seen, now_ms()) ++ Presumed,
     Result = write(Directory, cluster_host_json:encode([atom_to_binary(Node, utf8) || Node <- Nodes])),
     case Result of
         Before ->

@@ -66,18 +66,20 @@ await_callbacks(Pid) ->
 %% later kills one of the two. It also connects the peers of each peer, which then have to be synchronized too.
 sync_global() ->
     Nodes = nodes(),
-    %% Without `connect_all`, `global` exchanges nothing, and the call would never return.
-    case Nodes =/= [] andalso connects_all() of
-        true ->
-            _ = global:sync(),
-            nodes() -- Nodes =:= [] orelse sync_global();
-        false ->
-            true
+    case connects_all(node()) andalso lists:filter(fun connects_all/1, Nodes) of
+        Peers when Peers =:= false; Peers =:= [] ->
+            true;
+        Peers ->
+            %% Only `sync/0` leaves out the nodes of other global groups.
+            _ = case Peers of Nodes -> global:sync(); _ -> global:sync(Peers) end,
+            nodes() -- Nodes =:= [] orelse sync_global()
     end.
 
-%% Before OTP 25.1, `connect_all` was only a flag.
-connects_all() ->
-    application:get_env(kernel, connect_all, init:get_argument(connect_all) =/= {ok, [["false"]]}).
+%% Without `connect_all`, a node exchanges no names, and a wait for it would never end. Before OTP 25.1, that setting
+%% was only a flag.
+connects_all(Node) ->
+    rpc:call(Node, application, get_env, [kernel, connect_all]) =/= {ok, false} andalso
+        rpc:call(Node, init, get_argument, [connect_all]) =/= {ok, [["false"]]}.
 
 await_readiness(#{readiness := true}) -> cluster_host_readiness:await_answers();
 await_readiness(_) -> ok.

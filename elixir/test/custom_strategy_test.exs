@@ -90,9 +90,54 @@ defmodule CustomStrategyTest do
     assert call(late, :net_kernel, :connect_node, [a.name])
     wait_until(fn -> others(a) == [early.name, late.name] end)
 
-    # Once it does use `list_nodes`, only its own word counts.
-    assert call(a, Shop.Strategy, :connect, [[late.name]]) == :ok
-    wait_until(fn -> others(a) == [late.name] end)
+    # The strategy's first event concerns another node, so it says nothing about these two.
+    asked_for = start("asked")
+    assert call(a, Shop.Strategy, :connect, [[asked_for.name]]) == :ok
+    wait_for_state(a, asked_for, :up)
+    assert others(a) == [asked_for.name, early.name, late.name]
+  end
+
+  test "a connection that the strategy has made and closed itself stays closed" do
+    a = start_own("a", own([], prune: [after: 0]))
+    b = start("b")
+    assert call(a, :net_kernel, :connect_node, [b.name])
+    wait_for_state(a, b, :up)
+
+    assert call(a, :erlang, :disconnect_node, [b.name])
+    wait_until(fn -> others(a) == [] end)
+    assert call(a, :erlang, :nodes, []) == []
+  end
+
+  test "nodes that never answer don't keep the strategy from naming a living one" do
+    b = start("b")
+    a = TestLibcluster.start("a")
+
+    define(a, """
+    defmodule Slow do
+      def connect(#{inspect(b.name)} = node), do: Node.connect(node)
+      def connect(_), do: Process.sleep(3_000) && false
+    end
+    """)
+
+    # Waiting for each of them in turn would take a minute.
+    nodes = for(number <- 1..20, do: :"a#{number}@127.0.0.1") ++ [b.name]
+    options = own([nodes: nodes, delay: 0], connect: {Slow, :connect, []}) ++ [start_timeout: 40_000]
+    start_child(a, ClusterHost.child_spec(options))
+    assert call(a, :erlang, :nodes, []) == [b.name]
+  end
+
+  test "the restart limits of libcluster's supervisor apply" do
+    a = TestLibcluster.start("a")
+    start_child(a, ClusterHost.child_spec([own([])[:topologies], [max_restarts: 1_000]]))
+    server = call(a, :erlang, :whereis, [:cluster_host])
+
+    for _ <- 1..30 do
+      strategy = call(a, Process, :whereis, [Shop.Strategy])
+      call(a, Process, :exit, [strategy, :kill])
+      wait_until(fn -> call(a, Process, :whereis, [Shop.Strategy]) not in [nil, strategy] end)
+    end
+
+    assert call(a, :erlang, :whereis, [:cluster_host]) == server
   end
 
   test "a lost node stays listed for longer than Erlang's tick would wait, but not for good" do
@@ -136,6 +181,14 @@ defmodule CustomStrategyTest do
       refute log(a) =~ "drops"
     end
 
+    test "the keys of libcluster's original README are not ours to refuse" do
+      a = TestLibcluster.start("a")
+      topologies = ours([], opts: [restart: :transient])
+      :ok = call(a, :application, :set_env, [:libcluster, :topologies, topologies])
+      start_child(a, supervisor(topologies))
+      assert others(a) == [:"b@127.0.0.1"]
+    end
+
     test "an option that libcluster would drop is an error" do
       a = TestLibcluster.start("a")
       start_child(a, supervisor(ours([], failure_detector: true), readiness: true))
@@ -158,6 +211,10 @@ defmodule CustomStrategyTest do
     test "the same topologies run once ClusterHost replaces the supervisor" do
       a = start_clustered("a", [ours([]), [failure_detector: [disconnect_after: 0]]])
       assert others(a) == [:"b@127.0.0.1"]
+
+      left_behind = ClusterHost.child_spec([ours(readiness: true), [name: Other]])
+      assert {:error, reason} = call(a, :supervisor, :start_child, [:tests, %{left_behind | id: :other}])
+      assert inspect(reason) =~ "config.readiness: has no effect here"
     end
   end
 end

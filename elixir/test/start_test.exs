@@ -66,6 +66,13 @@ defmodule StartTest do
     assert call(a, :erlang, :nodes, []) == [b.name]
   end
 
+  test "the start does not wait for a peer without connect_all" do
+    a = start("a")
+    b = start("b", arguments: ~w(-connect_all false))
+    start_child(a, ClusterHost.child_spec(topologies: listing([b]), start_timeout: @never))
+    assert call(a, :erlang, :nodes, []) == [b.name]
+  end
+
   test "a node that is alone does not wait" do
     slow = [multicast_if: "127.0.0.1", heartbeat_interval: "10m", heartbeat_timeout: "1h"]
 
@@ -130,9 +137,9 @@ defmodule StartTest do
            "shop.disconnect: the function erlang:disconnect/1 does not exist"},
           {shop.(strategy: "gossip", list_nodes: {Node, :all, []}), "the function Node.all/0 does not exist"},
           {[readiness: :yes], "readiness: expected true or false"},
-          {[readiness: true] ++ shop.(strategy: "gossip", connect: "none"), "readiness: cannot reach"},
+          {[readiness: true] ++ shop.(strategy: "gossip", connect: "none"), "readiness: needs visible"},
           {[readiness: true] ++ shop.(strategy: "gossip", connect: {:net_kernel, :hidden_connect_node, []}),
-           "readiness: cannot reach"},
+           "readiness: needs visible"},
           {[topologys: []], "topologys: unknown key; did you mean `topologies`?"},
           {[start_timeout: "5s"], "start_timeout: expected a number"},
           {[name: "x"], "name: expected an atom"},

@@ -183,14 +183,14 @@ defmodule TestLibcluster do
 
     def start_link([_, options] = arguments), do: Supervisor.start_link(__MODULE__, arguments, options)
 
-    def init([topologies, _]) do
+    def init([topologies, options]) do
       children =
         for {name, topology} <- topologies do
           state = Map.new(@defaults, fn {key, default} -> {key, topology[key] || default} end)
           %{id: name, start: {topology[:strategy], :start_link, [[Map.put(state, :topology, name)]]}}
         end
 
-      Supervisor.init(children, strategy: :one_for_one)
+      Supervisor.init(children, Keyword.put(options, :strategy, :one_for_one))
     end
   end
 

@@ -13,18 +13,18 @@ defmodule ClusterHost.Strategy do
   libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
 
   libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
-  `readiness`, `start_timeout`, `name`, `secret`, `node`, `api`, `program` and `plugin_directory`. Anywhere else, they are
+  `readiness`, `start_timeout`, `name`, `secret`, `node`, `api`, `dns`, `plugins`, `program` and `plugin_directory`. Anywhere else, they are
   an error. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`, whose other topologies would connect
   nodes too early after an outage.
   """
 
-  @instance_keys ~w(failure_detector readiness start_timeout name secret node api program plugin_directory)a
   @functions [:connect, :disconnect, :list_nodes]
-  @libcluster_keys [:strategy, :config, :child_spec | @functions]
+  # libcluster ignores unknown keys, so a topology may have some that were never meant for us.
+  @topology_keys [:disconnect_after, :prune, :retry, :seeds]
 
   @doc false
   def start_link([%{topology: name, config: config} = state]) do
-    {options, topology} = Keyword.split(config, @instance_keys)
+    {options, topology} = Keyword.split(config, :cluster_host_config.instance_options())
     functions = state |> Map.take(@functions) |> Map.to_list()
     configured = Application.get_env(:libcluster, :topologies)
 
@@ -76,7 +76,7 @@ defmodule ClusterHost.Strategy do
     for true <- [is_list(topologies) or is_map(topologies)],
         {^name, topology} <- topologies,
         Keyword.keyword?(topology) and topology[:strategy] == __MODULE__ and topology[:config] == config,
-        {key, value} <- Keyword.drop(topology, @libcluster_keys),
+        {key, value} <- Keyword.take(topology, @topology_keys ++ :cluster_host_config.instance_options()),
         value != nil do
       "topologies.#{text(name)}.#{key}: Cluster.Supervisor drops this option; move it into `config`, or #{replace_supervisor()}"
     end
@@ -88,7 +88,7 @@ defmodule ClusterHost.Strategy do
     end
   end
 
-  defp replace_supervisor, do: "replace Cluster.Supervisor with ClusterHost, which takes the same arguments"
+  defp replace_supervisor, do: "replace Cluster.Supervisor with ClusterHost, and put it next to `name`"
 
   defp text(name), do: :cluster_host_config.text(name)
 end
