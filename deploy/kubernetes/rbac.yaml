@@ -3,11 +3,12 @@ kind: ServiceAccount
 metadata:
   name: shop
 ---
-# Permissions that the strategy kubernetes needs.
+# What the strategy `kubernetes` needs. Both objects are named after the application, so that another one in the same
+# namespace doesn't replace them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: cluster-host
+  name: shop-discovery
 rules:
 - apiGroups: ["discovery.k8s.io"]
   resources: ["endpointslices"]
@@ -16,11 +17,11 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: cluster-host
+  name: shop-discovery
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: cluster-host
+  name: shop-discovery
 subjects:
 - kind: ServiceAccount
   name: shop

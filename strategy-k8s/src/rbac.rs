@@ -4,9 +4,6 @@ use std::fmt::{self, Display};
 
 use cluster_sdk::serde_json::Value;
 
-/// Name of the suggested Role.
-const ROLE: &str = "cluster-host";
-
 /// Kind of API object in an RBAC rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RbacResource {
@@ -55,11 +52,20 @@ impl Display for RoleManifest<'_> {
             }
             None => format!("kind: User, apiGroup: rbac.authorization.k8s.io, name: {}", quoted(user)),
         };
+
+        // `kubectl apply` replaces the subjects and the rules of an object with the same name. So each user and each
+        // resource needs its own, or this fix would take a permission away from another application.
+        let grantee = match account {
+            Some((home, name)) => format!("{name}.{home}"),
+            None => (*user).to_owned(),
+        };
+        let role =
+            format!("{grantee}.{plural}").replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', ".");
         write!(
             f,
             "apiVersion: rbac.authorization.k8s.io/v1
 kind: {kind}
-metadata: {{ name: {ROLE}{place} }}
+metadata: {{ name: {role}{place} }}
 rules:
 - apiGroups: [\"{group}\"]
   resources: [\"{plural}\"]
@@ -67,8 +73,8 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {kind}Binding
-metadata: {{ name: {ROLE}{place} }}
-roleRef: {{ apiGroup: rbac.authorization.k8s.io, kind: {kind}, name: {ROLE} }}
+metadata: {{ name: {role}{place} }}
+roleRef: {{ apiGroup: rbac.authorization.k8s.io, kind: {kind}, name: {role} }}
 subjects:
 - {{ {subject} }}
 "
@@ -100,7 +106,7 @@ mod tests {
         expect_test::expect![[r#"
             apiVersion: rbac.authorization.k8s.io/v1
             kind: Role
-            metadata: { name: cluster-host, namespace: "demo" }
+            metadata: { name: nobody.demo.endpointslices, namespace: "demo" }
             rules:
             - apiGroups: ["discovery.k8s.io"]
               resources: ["endpointslices"]
@@ -108,12 +114,25 @@ mod tests {
             ---
             apiVersion: rbac.authorization.k8s.io/v1
             kind: RoleBinding
-            metadata: { name: cluster-host, namespace: "demo" }
-            roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: cluster-host }
+            metadata: { name: nobody.demo.endpointslices, namespace: "demo" }
+            roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: nobody.demo.endpointslices }
             subjects:
             - { kind: ServiceAccount, name: "nobody", namespace: "demo" }
         "#]]
         .assert_eq(&RoleManifest { resource: SLICES, namespace: Some("demo"), user }.to_string());
+    }
+
+    #[test]
+    fn a_fix_never_replaces_that_of_another_account_or_resource() {
+        let pods = RbacResource { group: "", plural: "pods" };
+        let names =
+            [(SLICES, "store:shop"), (SLICES, "store:cart"), (SLICES, "test:shop"), (pods, "store:shop")]
+                .map(|(resource, account)| {
+                    let user = &format!("system:serviceaccount:{account}");
+                    let text = RoleManifest { resource, namespace: Some("store"), user }.to_string();
+                    text.lines().find(|line| line.starts_with("metadata:")).unwrap().to_owned()
+                });
+        assert_eq!(std::collections::BTreeSet::from(names).len(), 4);
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn prints_the_missing_role() {
           fix: Apply:
         apiVersion: rbac.authorization.k8s.io/v1
         kind: Role
-        metadata: { name: cluster-host, namespace: "demo" }
+        metadata: { name: clusterer.demo.endpointslices, namespace: "demo" }
         rules:
         - apiGroups: ["discovery.k8s.io"]
           resources: ["endpointslices"]
@@ -57,8 +57,8 @@ fn prints_the_missing_role() {
         ---
         apiVersion: rbac.authorization.k8s.io/v1
         kind: RoleBinding
-        metadata: { name: cluster-host, namespace: "demo" }
-        roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: cluster-host }
+        metadata: { name: clusterer.demo.endpointslices, namespace: "demo" }
+        roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: clusterer.demo.endpointslices }
         subjects:
         - { kind: ServiceAccount, name: "clusterer", namespace: "demo" }
 

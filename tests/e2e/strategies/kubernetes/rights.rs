@@ -10,7 +10,7 @@ use crate::harness::host::Host;
 pub(crate) const ALL: &str = "\
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: { name: cluster-host, namespace: \"demo\" }
+metadata: { name: clusterer.demo.endpointslices, namespace: \"demo\" }
 rules:
 - apiGroups: [\"discovery.k8s.io\"]
   resources: [\"endpointslices\"]
@@ -18,8 +18,8 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: { name: cluster-host, namespace: \"demo\" }
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: cluster-host }
+metadata: { name: clusterer.demo.endpointslices, namespace: \"demo\" }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: clusterer.demo.endpointslices }
 subjects:
 - { kind: ServiceAccount, name: \"clusterer\", namespace: \"demo\" }
 ";
