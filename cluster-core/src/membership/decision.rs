@@ -143,6 +143,11 @@ fn state(
     };
     let left = || Some(ReasonCode::Left.because("the node left"));
     match (death, failure) {
+        // Kubernetes evicts the pods of a dead machine, but they aren't handing over any work. A daemon that has merely
+        // stopped is part of an ordinary termination.
+        (Some(death @ (Liveness::Unreachable | Liveness::Frozen)), _) if !probe.answers() && !has_left => {
+            (not_up, death_reason(*probe, death))
+        }
         _ if is_terminating(evidence) => (MemberState::Leaving, Some(terminating())),
         (Some(_), _) if has_left => (not_up, left()),
         (Some(death), _) if !probe.answers() => (not_up, death_reason(*probe, death)),

@@ -120,7 +120,17 @@ fn check_other_states(evidence: &Evidence<'_>, facts: &Facts, decision: &Decisio
     rule("a member without a connector is not down without a reason", !facts.has_connector, {
         state != MemberState::Down || code.is_some()
     })?;
-    rule("a terminating member is leaving", facts.is_terminating, code == Some(ReasonCode::Terminating))?;
+    let is_lost = evidence.description.readiness != Readiness::Left
+        && matches!(
+            evidence.probe,
+            ProbeStatus::Dead { liveness: Liveness::Unreachable | Liveness::Frozen, .. }
+        );
+    rule("9: a dead machine is not leaving", is_lost, state != MemberState::Leaving)?;
+    rule(
+        "a terminating member is leaving",
+        facts.is_terminating && !is_lost,
+        code == Some(ReasonCode::Terminating),
+    )?;
     let has_gone = evidence.description.readiness == Readiness::Left
         && matches!(evidence.probe, ProbeStatus::Dead { .. });
     rule("1: a node that left is leaving only until its daemon ends", has_gone && !facts.is_terminating, {

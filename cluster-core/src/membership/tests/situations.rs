@@ -41,6 +41,21 @@ fn pods_terminate() {
 }
 
 #[test]
+fn the_pods_of_a_dead_machine_are_evicted() {
+    let mut cluster = Scenario::with_detector(NONE, false, "a b c d");
+    cluster.declare("b", Unreachable);
+    cluster.list("a b! c! d!");
+    cluster.check("a b:down c:leaving d:leaving");
+
+    // One machine dies during the drain, while the other pod just ends.
+    cluster.declare("c", Unreachable);
+    cluster.declare("d", Stopped);
+    cluster.check("a b:down c:down d:leaving");
+    cluster.list("a");
+    cluster.check("a");
+}
+
+#[test]
 fn a_node_disappears_from_the_answers() {
     let mut cluster = Scenario::with(NONE, "a b c");
     cluster.list("a b");
