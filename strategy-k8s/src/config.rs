@@ -27,7 +27,8 @@ const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct KubernetesConfig {
-    /// Part of the node names before the `@`. For example, "myapp" gives `myapp@10.1.2.3`. Required.
+    /// Part of the node names before the `@`. For example, "myapp" gives `myapp@10.1.2.3`. Required unless
+    /// `[node]` has a `service`, which is then the default.
     pub kubernetes_node_basename: String,
     /// Label selector for EndpointSlices, which have the labels of their Service, or for pods if
     /// `kubernetes_ip_lookup_mode` is "pods". Required unless `kubernetes_service_name` is set, which then

@@ -28,6 +28,8 @@ pub(super) struct AddressHints {
     file: Option<PathBuf>,
     /// Entries of `unicast`.
     seeds: Vec<String>,
+    /// `$POD_IP`, the address at which Kubernetes lists this pod.
+    pod_ip: Option<IpAddr>,
 }
 
 /// An address that was chosen for the node.
@@ -58,7 +60,7 @@ impl AddressHints {
         let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
         let lists = topologies.filter_map(|(_, topology)| topology.pointer("/config/unicast")?.as_array());
         let seeds = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        Self { file, seeds }
+        Self { file, seeds, pod_ip: env("POD_IP").and_then(|ip| ip.parse().ok()) }
     }
 
     /// Chooses among the addresses that a selector accepts.
@@ -70,6 +72,13 @@ impl AddressHints {
         all: &'a [InterfaceAddress],
         selector: Option<&str>,
     ) -> Result<DerivedAddress, Vec<&'a InterfaceAddress>> {
+        // The other pods know this one by that address, and it may be IPv6. Nothing needs to be saved for a restart.
+        if selector.is_none()
+            && let Some(address) = all.iter().find(|it| Some(it.address.addr()) == self.pod_ip)
+        {
+            return Ok(DerivedAddress { address: address.clone(), is_fallback: false, file: None });
+        }
+
         let saved = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
         let saved = saved.trim().split_once(' ').and_then(|(address, interface)| {
             Some(InterfaceAddress {
@@ -173,11 +182,27 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             fs::write(&file, saved).unwrap();
 
-            let hints = AddressHints { file: Some(file.path().to_owned()), seeds: Vec::new() };
+            let hints = AddressHints { file: Some(file.path().to_owned()), ..AddressHints::default() };
             let chosen = hints.choose(&all, None).map(|chosen| {
                 format!("{}{}", chosen.address, if chosen.is_fallback { ", fallback" } else { "" })
             });
             assert_eq!(chosen.as_deref().unwrap_or("ambiguous"), expected, "{machine} {saved}");
         }
+    }
+
+    #[test]
+    fn a_pod_uses_its_own_address_unless_an_interface_is_selected() {
+        let all = [("eth0", "fd00:244::5/64"), ("net1", "10.8.0.5/24")].map(|(name, address)| {
+            InterfaceAddress { interface: name.to_owned(), address: address.parse().unwrap() }
+        });
+        let chosen = |pod_ip: &str, selector| {
+            let env = |name: &str| (name == "POD_IP").then(|| pod_ip.to_owned());
+            let hints = AddressHints::new(&Value::Null, "cluster.toml".as_ref(), &env);
+            hints.choose(&all, selector).unwrap().address.interface
+        };
+
+        assert_eq!(chosen("fd00:244::5", None), "eth0");
+        assert_eq!(chosen("fd00:244::5", Some("net1")), "net1");
+        assert_eq!(chosen("10.9.9.9", None), "net1", "the address isn't one of this machine");
     }
 }

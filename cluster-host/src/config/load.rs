@@ -301,12 +301,12 @@ impl ConfigParser {
         let Some(Value::Object(node)) = value.get_mut("node") else { return };
         let expansion = short_form::expand(node, &self.hints);
         self.lacks_address = expansion.lacks_address;
-        let has_service = node.contains_key("service");
+        let service = node.get("service").cloned();
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
                 expansion.select_interface(topology);
-                if has_service {
-                    topology.entry("connect").or_insert_with(|| "none".into());
+                if let Some(service) = &service {
+                    short_form::complete_topology(topology, service);
                 }
             }
         }

@@ -37,8 +37,8 @@ pub struct NodeConfig {
     /// Port of the application. The node announces it with the address of this machine.
     #[serde(default)]
     pub port: Option<NonZeroU16>,
-    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: the IPv4
-    /// address of the last start, or else the one that leads to the seeds. Loopback and container bridges don't count.
+    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: `$POD_IP`,
+    /// or the IPv4 address of the last start, or else the one that leads to the seeds. Loopback and container bridges don't count.
     #[serde(default)]
     pub interface: Option<String>,
     /// Name of the node.

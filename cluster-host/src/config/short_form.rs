@@ -60,6 +60,18 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
     expansion
 }
 
+/// Adds the defaults that follow from `service` to a topology.
+pub(super) fn complete_topology(topology: &mut Map<String, Value>, service: &Value) {
+    topology.entry("connect").or_insert_with(|| "none".into());
+
+    // The other pods must get the same kind of name as this one.
+    if topology.get("strategy").and_then(Value::as_str) == Some("kubernetes")
+        && let Some(Value::Object(options)) = topology.get_mut("config")
+    {
+        options.entry("kubernetes_node_basename").or_insert_with(|| service.clone());
+    }
+}
+
 impl Expansion {
     /// Lets gossip without seeds send its multicast on the selected interface.
     pub(super) fn select_interface(&self, topology: &mut Map<String, Value>) {

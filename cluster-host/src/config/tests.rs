@@ -325,6 +325,19 @@ fn a_relative_path_starts_at_the_directory_of_the_file() {
 }
 
 #[test]
+fn the_service_is_the_default_basename_of_pods() {
+    for (options, expected) in [("", "web"), (", kubernetes_node_basename = 'api'", "api")] {
+        let text = format!(
+            "node = {{ service = 'web', addresses = ['10.0.0.5:80'] }}\n\
+             topologies.pods = {{ strategy = 'kubernetes', config = {{ kubernetes_service_name = 'nodes'{options} }} }}"
+        );
+        let config = Config::parse(Path::new("host.toml"), &text, &|_| None).unwrap().config;
+        let topology = config.topologies.values().next().unwrap();
+        assert_eq!(topology.config.get("kubernetes_node_basename").unwrap(), expected);
+    }
+}
+
+#[test]
 fn reports_errors_in_the_plugins_section() {
     check(
         "[plugins.desks]\nsha256 = 'abc'\n[plugins.chairs]\nsource = 'chairs.toml'\n",
