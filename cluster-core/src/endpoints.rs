@@ -11,7 +11,8 @@ use crate::{
     health::Health,
     member::Member,
     name::TopologyName,
-    reach::{LOSS_SPREAD_MAX, Outage, OutageKind},
+    reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach},
+    reason::{Reason, ReasonCode},
     snapshot::Snapshot,
     unknown::{Scope, Unknown},
 };
@@ -52,6 +53,8 @@ pub struct Selected<'a> {
 struct Groups<'a> {
     up: Vec<&'a Member>,
     recovering: Vec<&'a Member>,
+    /// Instances that their source reports as terminating, but that still serve.
+    terminating: Vec<&'a Member>,
     /// Instances that served until the daemon lost contact with them.
     lost: Vec<(&'a Member, Outage)>,
 }
@@ -76,7 +79,7 @@ impl<'a> Selected<'a> {
                 Some(tag) => member.attributes.lists(TAGS_ATTRIBUTE, tag),
             };
             if is_wanted {
-                groups.add(member, reach.outage(member));
+                groups.add(member, reach);
             }
         }
 
@@ -112,7 +115,12 @@ impl<'a> Selected<'a> {
             tag.is_some() && members.iter().any(|it| snapshot.unconfirmed.contains(&it.name));
         let cut_off = groups.cut_off(snapshot, now);
         let last_lost = groups.last_lost(now);
-        let Groups { up, recovering, .. } = groups;
+        let Groups { up, recovering, mut terminating, .. } = groups;
+
+        // An instance that its source has dropped only bridges the moment until its successors have answered.
+        if unknown != Some(Unknown::Pending) {
+            terminating.retain(|member| !is_dropped(member));
+        }
 
         let chosen = match unknown {
             // Contact has just been made, and the instances return one after the other.
@@ -122,6 +130,9 @@ impl<'a> Selected<'a> {
             None | Some(Unknown::Isolated) if !up.is_empty() => up,
             _ if is_role && !up.is_empty() => up,
             _ if up.is_empty() && !recovering.is_empty() => recovering,
+
+            // As in kube-proxy, instances that are about to end are better than none.
+            _ if up.is_empty() && !terminating.is_empty() => terminating,
 
             // A role is never stale. After an error, a proxy would keep a former primary, so that is rare too.
             None | Some(Unknown::Isolated) if is_role && !may_have_moved => Vec::new(),
@@ -172,6 +183,13 @@ fn addresses(member: &Member) -> Vec<&str> {
     addresses
 }
 
+/// Whether a source doesn't list a member any more.
+fn is_dropped(member: &Member) -> bool {
+    let mut codes =
+        member.topologies.iter().filter_map(|topology| topology.reason.as_ref().and_then(Reason::code));
+    codes.any(|code| code == ReasonCode::Missing)
+}
+
 /// Whether a name must be treated as a role among the instances of a service.
 ///
 /// A role hides a tag, because one that someone forgot would be a second primary. A name that none of them has may be a
@@ -190,9 +208,10 @@ fn holds_role(snapshot: &Snapshot, member: &Member, role: &str) -> bool {
 }
 
 impl<'a> Groups<'a> {
-    fn add(&mut self, member: &'a Member, outage: Option<Outage>) {
-        match outage {
+    fn add(&mut self, member: &'a Member, reach: &Reach) {
+        match reach.outage(member) {
             None if member.is_up() => self.up.push(member),
+            None if reach.last_resort.contains(&member.name) => self.terminating.push(member),
             Some(outage) if outage.kind == OutageKind::Recovering => self.recovering.push(member),
             Some(outage) if member.has_been_up() => self.lost.push((member, outage)),
             _ => {}

@@ -207,6 +207,12 @@ impl Member {
         self.state != MemberState::Discovered && !self.evidence.never_up
     }
 
+    /// With a connector, only a connection counts: a firewall may let the probes pass, but block the application.
+    pub(crate) fn has_been_reached(&self) -> bool {
+        let is_connected = self.topologies.iter().any(|report| report.connection == ConnectionState::Up);
+        self.has_been_up() || is_connected || (self.evidence.answered && !self.has_connector())
+    }
+
     /// Returns the member in the state `down`.
     pub(crate) fn down(&self, reason: Option<Reason>, wall: SystemTime) -> Self {
         let topologies = self.topologies.iter().map(|report| match report.connection {

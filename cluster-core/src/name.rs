@@ -92,6 +92,11 @@ impl NodeName {
     pub fn host(&self) -> &str {
         self.0.split_once('@').map_or("", |(_, host)| host)
     }
+
+    /// Returns the part before the `@`.
+    pub(crate) fn basename(&self) -> &str {
+        self.as_str().split_once('@').map_or("", |(basename, _)| basename)
+    }
 }
 
 impl Borrow<str> for NodeName {

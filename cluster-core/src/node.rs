@@ -34,6 +34,7 @@ const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
 const NAME: &str = ".name";
 const NOT_READY: &str = ".not_ready";
+const NOT_SERVING: &str = ".not_serving";
 const SOURCE: &str = ".source";
 const TTL: &str = ".ttl";
 const UNAUTHENTICATED: &str = ".unauthenticated";
@@ -57,7 +58,7 @@ const UNAUTHENTICATED: &str = ".unauthenticated";
 /// ```
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
-/// `.left`, `.not_ready`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address),
+/// `.left`, `.not_ready`, `.not_serving`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address),
 /// `.daemon` (`IP:PORT`, a space and a topology name), `.candidate`, `.unauthenticated`.
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -257,6 +258,22 @@ impl Node {
     #[must_use]
     pub fn with_not_ready(self) -> Self {
         self.with_entry(NOT_READY, "")
+    }
+
+    /// Marks a node that its source knows to be unable to take requests, although it lists the node as ready or as
+    /// leaving. An example is a pod that fails its readiness probe, in a Service with `publishNotReadyAddresses`.
+    ///
+    /// The mark changes no state. But a leaving node with it is no endpoint of last resort, and a starting daemon doesn't
+    /// wait to reach such a node.
+    #[must_use]
+    pub fn with_not_serving(self) -> Self {
+        self.with_entry(NOT_SERVING, "")
+    }
+
+    /// Whether the node lacks the mark of [`Node::with_not_serving`].
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        !self.has_entry(NOT_SERVING)
     }
 
     /// Adds an attribute.

@@ -23,6 +23,12 @@ pub struct Reach {
     pub(crate) outages: OrdMap<NodeName, Outage>,
     /// Members that haven't answered since another member claimed one of their roles.
     pub(crate) contested: OrdSet<NodeName>,
+    /// Members that their source reports as terminating, but that still serve.
+    pub(crate) last_resort: OrdSet<NodeName>,
+    /// Members that no source lists as serving.
+    pub(crate) idle: OrdSet<NodeName>,
+    /// See [`Snapshot::is_local_serving`](crate::Snapshot::is_local_serving).
+    pub(crate) is_local_serving: bool,
     /// Whether a member on another machine is reached.
     pub(crate) reaches_remote: bool,
     /// Whether a member on this machine is reached.

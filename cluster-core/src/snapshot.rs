@@ -49,6 +49,40 @@ impl Snapshot {
         self.up().filter(|member| !self.unconfirmed.contains(&member.name))
     }
 
+    /// Whether the local node serves by its own account: it runs, passes its check, and isn't draining.
+    ///
+    /// Its member may not be up all the same, because of what a source says. A readiness probe must ignore that, since the
+    /// source may be waiting for the probe.
+    #[must_use]
+    pub fn is_local_serving(&self) -> bool {
+        self.reach.is_local_serving
+    }
+
+    /// Returns one of the peers that are listed as serving, if the daemon has never reached any of them. The local node
+    /// has then failed to join a cluster that exists.
+    ///
+    /// Peers are the other instances of the local node's service. A member that hasn't told its service is one if it has
+    /// the same basename, or if it's in a list together with the local node.
+    #[must_use]
+    pub fn unreached_peer(&self) -> Option<&Member> {
+        let local = self.members.values().find(|member| member.is_self)?;
+        let lists_local =
+            |name: &TopologyName| self.topologies.get(name).is_some_and(|status| status.includes_self);
+        let is_peer = |member: &Member| match member.attributes.get(SERVICE_ATTRIBUTE) {
+            Some(_) => member.has_same_service(local),
+            None => {
+                member.name.basename() == local.name.basename()
+                    || member.topologies.iter().any(|topology| lists_local(&topology.name))
+            }
+        };
+
+        // Reaching a peer that doesn't serve proves nothing: two new pods may share the same wrong secret.
+        let members = self.members.values().map(AsRef::as_ref);
+        let serving = members.filter(|it| !it.is_self && !self.reach.idle.contains(&it.name));
+        let peers = Vec::from_iter(serving.filter(|member| is_peer(member)));
+        if peers.iter().any(|peer| peer.has_been_reached()) { None } else { peers.first().copied() }
+    }
+
     /// Returns the names of all services with members, in lower case.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {

@@ -221,11 +221,11 @@ impl PodTable {
         Some(match (self.objects.len(), self.pods.len()) {
             (0, _) => Reason::new("nothing matches the selector")
                 .with_help("check the selector, the namespace, and the labels of the Service or pods"),
-            (objects, 0) => Reason::new(format!("{objects} objects match the selector, but contain no pods"))
-                .with_help("check the selector of the Service"),
-            (_, pods) => Reason::new(format!(
-                "none of {pods} pods is used: they are not ready, or have only addresses of the other IP family"
-            )),
+            (_, 0) => Reason::new("the Service has no pods")
+                .with_help("unless it is scaled to zero, check its selector"),
+            _ => {
+                Reason::new("no pod is used: each is not ready, or has only addresses of the other IP family")
+            }
         })
     }
 
@@ -419,15 +419,17 @@ impl PodTable {
         let Some(status) = condition.status(self.policy.include, self.policy.terminating) else {
             return PodState::Excluded;
         };
+        let marked =
+            |node: &Node| if condition.serving { node.clone() } else { node.clone().with_not_serving() };
         let mut invalid = PodState::Unlisted;
         for observation in relevant() {
             match (&observation.node, status) {
                 (Ok(node), _) if observation.is_own && self.policy.own.has_other_name(node.name()) => {
                     return PodState::OwnPod(node.name().clone());
                 }
-                (Ok(node), PodStatus::Member) => return PodState::Node(node.clone()),
+                (Ok(node), PodStatus::Member) => return PodState::Node(marked(node)),
                 (Ok(node), PodStatus::NotReady) => return PodState::Node(node.clone().with_not_ready()),
-                (Ok(node), PodStatus::Leaving) => return PodState::Node(node.clone().with_leaving()),
+                (Ok(node), PodStatus::Leaving) => return PodState::Node(marked(node).with_leaving()),
                 (Err(err), _) => invalid = PodState::NamingError(err.clone()),
             }
         }

@@ -7,7 +7,7 @@
 //! | `Connecting` | failure | `Down`, with back-off |
 //! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
-//! | `Up` | no topology wants the connection, or the node moves | `Disconnecting` |
+//! | `Up` | no topology wants the connection, or the node moves or is replaced | `Disconnecting` |
 //! | `Disconnecting` | a topology wants the connection again, or the connector retains it | `Up` |
 //! | `Up`, `Disconnecting` | the connector stops, or begins a new generation | `Unknown` if its connections persist, otherwise `Down` |
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
@@ -35,6 +35,9 @@ use crate::{
 /// default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
 /// Connections that [persist](ConnectorSpec::connections_persist) are not damped: they follow a handshake.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Time after which a connection to a dead machine has ended by itself. With the default `net_ticktime`, Erlang takes up
+/// to 75 s. A connection that lasts longer has a living node at its other end.
+const DOUBT_MAX: Duration = Duration::from_secs(75);
 /// Number of attempts that `explain` shows: enough to recognise a pattern, with little memory for each node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
 
@@ -46,6 +49,37 @@ pub(crate) struct Demand {
     /// See [`Node::with_lease`](crate::Node::with_lease).
     pub(crate) lease: Option<Duration>,
     pub(crate) recovery: Recovery,
+    pub(crate) sighting: Option<Sighting>,
+}
+
+/// What the failure detector has found out about an incarnation of the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sighting {
+    Answers(u64),
+    Unreachable(u64),
+}
+
+/// Why an existing connection doesn't count: its machine was unreachable, and a dead machine closes no connection.
+///
+/// The daemon that answers next may run on another machine, as in a replaced pod. So the doubt lasts until the same
+/// incarnation answers, the connection ends, or [`DOUBT_MAX`] has passed.
+#[derive(Debug)]
+struct Doubt {
+    /// The incarnation that had the connection. It is `None` once another one has answered, or the daemon has restarted.
+    incarnation: Option<u64>,
+    until: Instant,
+    reason: Reason,
+}
+
+impl Doubt {
+    fn new(incarnation: Option<u64>, now: Now) -> Self {
+        let reason = "its connection dates from before its machine was unreachable, and may be dead";
+        Self {
+            incarnation,
+            until: later(now.instant, DOUBT_MAX),
+            reason: ReasonCode::ConnectionLost.because(reason),
+        }
+    }
 }
 
 /// Whether the topologies of a connector want a connection to a node. Each variant allows more than the last.
@@ -135,6 +169,7 @@ pub(crate) struct Connection {
     in_flight: Option<(OperationId, OperationKind)>,
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
+    doubt: Option<Doubt>,
     /// Failures and flaps since the last stable connection: the exponent of the back-off.
     failures: u32,
     addresses: Arc<[String]>,
@@ -192,6 +227,7 @@ impl Connection {
             ownership: Ownership::Unmanaged,
             in_flight: None,
             is_damped: false,
+            doubt: None,
             failures: 0,
             addresses: Arc::default(),
             dialled: None,
@@ -217,6 +253,10 @@ impl Connection {
             let until = later(context.now.instant, UNKNOWN_MAX);
             self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
             self.since = saved.since;
+            let doubt = Doubt::new(None, context.now);
+            if saved.reason.as_ref() == Some(&doubt.reason) {
+                self.doubt = Some(doubt);
+            }
         } else {
             self.reason =
                 Some(ReasonCode::ConnectionLost.because("the connection ended when the daemon restarted"));
@@ -224,13 +264,25 @@ impl Connection {
     }
 
     pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
-        let Demand { wanted, addresses, lease, recovery } = demand;
+        let Demand { wanted, addresses, lease, recovery, sighting } = demand;
         (self.wanted, self.lease) = (wanted, lease.unwrap_or_default());
         if wanted != Wanted::No {
             self.ownership = Ownership::Managed;
         }
         if self.addresses != addresses {
             self.addresses = addresses;
+        }
+        match sighting {
+            Some(Sighting::Unreachable(incarnation)) if self.is_up() => {
+                self.doubt = Some(Doubt::new(Some(incarnation), now));
+            }
+            Some(Sighting::Answers(incarnation)) => {
+                self.doubt.take_if(|doubt| doubt.incarnation == Some(incarnation));
+                if let Some(doubt) = &mut self.doubt {
+                    doubt.incarnation = None;
+                }
+            }
+            _ => {}
         }
         self.resume(|_| true);
         match self.state {
@@ -301,6 +353,10 @@ impl Connection {
                 }
                 Outcome::Retained(reason) => {
                     (self.state, self.dialled, self.failures) = (State::Up, None, 0);
+                    if !context.spec.connections_persist {
+                        // Otherwise, `reconcile` would try to end the connection again and again.
+                        self.doubt = None;
+                    }
                     if self.wanted == Wanted::No {
                         self.ownership = Ownership::Retained(reason);
                     }
@@ -376,7 +432,11 @@ impl Connection {
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         let has_moved = context.spec.uses_addresses && self.is_dialled() && self.has_moved();
-        let must_end = has_moved || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
+        // A connection of the daemon's own is simply replaced. One that the application uses may still work.
+        let is_outdated = !context.spec.connections_persist
+            && self.doubt.as_ref().is_some_and(|it| it.incarnation.is_none());
+        let must_end =
+            has_moved || is_outdated || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
         match self.state {
             State::Connecting if must_end => self.abort(now),
@@ -393,11 +453,12 @@ impl Connection {
         }
         if self.state == State::Up && self.timeout().is_some_and(|stable| stable <= now.instant) {
             self.set_stable(now);
+            self.doubt.take_if(|doubt| doubt.until <= now.instant);
             context.change = Some(ConnectionChange::default());
         }
     }
 
-    /// Handles [`IndexKeys::timeout`]. [`Connection::reconcile`] handles the end of flap damping.
+    /// Handles [`IndexKeys::timeout`]. [`Connection::reconcile`] handles the end of flap damping, and of a doubt.
     pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
         if matches!(self.state, State::Unknown { .. }) {
             self.handle_down(&"its connector restarted and does not list it".into(), context);
@@ -462,9 +523,9 @@ impl Connection {
         (self.shown_state(), self.since)
     }
 
-    /// Returns why the connection is not shown as up.
+    /// Returns why the connection doesn't count as up.
     pub(crate) fn reason(&self) -> Option<&Reason> {
-        self.reason.as_ref()
+        self.reason.as_ref().or(self.doubt.as_ref().map(|doubt| &doubt.reason))
     }
 
     /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have
@@ -530,6 +591,7 @@ impl Connection {
         match self.state {
             State::Unknown { until, .. } => Some(until),
             State::Up if self.is_damped => self.stable_at(),
+            State::Up => self.doubt.as_ref().map(|doubt| doubt.until),
             _ => None,
         }
     }
@@ -568,6 +630,7 @@ impl Connection {
             self.last_transition = Some(now.instant);
         }
         self.down_since.get_or_insert(now);
+        self.doubt = None;
         (self.state, self.reason) = (State::Down { due }, Some(reason.clone()));
     }
 

@@ -16,6 +16,6 @@ pub use self::{
     },
 };
 pub(crate) use self::{
-    connection::{Connection, ConnectionChange, Demand, Reachability, Recovery, Wanted},
+    connection::{Connection, ConnectionChange, Demand, Reachability, Recovery, Sighting, Wanted},
     connector::Connector,
 };

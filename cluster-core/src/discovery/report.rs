@@ -127,7 +127,7 @@ impl Topology {
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
         self.add_part(index, part, now);
         if let Some(local) = local {
-            self.confirm_local(&local, index);
+            self.confirm_local(local, index);
         } else if is_complete {
             self.departures.handle_local_missing(index, nodes.is_empty());
             // After an empty list, the other members stay too.
@@ -164,9 +164,8 @@ impl Topology {
     }
 
     /// Handles the report of the local node by a part.
-    fn confirm_local(&mut self, local: &Node, part: usize) {
-        // A registry only returns the description that the local node has announced.
-        self.is_local_leaving = local.is_leaving() && !self.spec.has_heartbeats;
+    fn confirm_local(&mut self, local: Node, part: usize) {
+        self.local = Some(local);
         self.local_parts |= 1 << part;
         self.departures.handle_local_listed(part);
     }
@@ -220,9 +219,13 @@ impl Topology {
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
         if removals.iter().any(|node| Some(node.name()) == local) {
             self.local_parts &= !left_parts;
+            if self.local_parts == 0 {
+                // The other daemons remove the node immediately.
+                self.local = self.local.take().map(|local| local.with_not_ready().with_not_serving());
+            }
         }
         if let Ok(position) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
-            self.confirm_local(&upserts.remove(position), index);
+            self.confirm_local(upserts.remove(position), index);
         }
         let mut accepted = Accepted::default();
         for mut removal in removals {

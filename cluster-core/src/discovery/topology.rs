@@ -72,8 +72,8 @@ pub(crate) struct Topology {
     pub(super) has_answered: bool,
     /// Parts that list the local node.
     pub(super) local_parts: Parts,
-    /// Whether the source reports the local node as leaving. A draining node makes no connections.
-    pub(super) is_local_leaving: bool,
+    /// The local node as the source last reported it.
+    pub(super) local: Option<Node>,
     pub(crate) departures: Departures,
     /// Health that the strategy or its supervisor reported.
     pub(super) health: (Health, Option<Reason>),
@@ -163,7 +163,7 @@ impl Topology {
             awaits_list: true,
             has_answered: false,
             local_parts: 0,
-            is_local_leaving: false,
+            local: None,
             departures: Departures::default(),
             health: (Health::Starting, None),
             seeds: None,
@@ -218,8 +218,38 @@ impl Topology {
         self.awaits_list
     }
 
-    pub(crate) fn is_local_leaving(&self) -> bool {
-        self.is_local_leaving || self.departures.is_local_leaving()
+    /// Returns the local node as the other daemons see it in this topology, or `None` if the source has no say about it.
+    pub(crate) fn listing(&self, name: &NodeName) -> Option<Node> {
+        let bare = Node::new(name.clone());
+        let has_connector = self.spec.connector.is_some();
+        match &self.local {
+            // Heartbeats and registries only pass on what the local node has announced.
+            _ if self.spec.has_heartbeats => Some(bare),
+            local if self.departures.is_local_leaving() => {
+                Some(local.clone().unwrap_or(bare).with_leaving().with_not_serving())
+            }
+            // With a connector, the connections decide whether a node that isn't ready counts as up.
+            Some(local) if has_connector && !local.is_leaving() => {
+                Some(bare.with_attributes(local.attributes()))
+            }
+            Some(local) => Some(local.clone()),
+            // Most lists may well leave out the local node. Only one that also decides who is leaving is complete.
+            None if !self.departures.is_enabled => None,
+            // Without this, a starting node would be up until the first list says that it isn't ready.
+            None if !self.has_answered && !has_connector => Some(bare.with_not_ready()),
+            None => self.has_namesake(name).then(|| bare.with_not_ready()),
+        }
+    }
+
+    /// Whether the source lists a node with the same basename. If it doesn't, it is about other services.
+    fn has_namesake(&self, name: &NodeName) -> bool {
+        // Names are sorted, so it's enough to look at the two neighbors.
+        let before = self.nodes.range::<NodeName, _>(..name).next_back();
+        let after = self.nodes.range::<NodeName, _>(name..).next();
+        before
+            .into_iter()
+            .chain(after)
+            .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
     }
 
     /// Returns the readiness of a node according to the source.
@@ -330,7 +360,7 @@ impl Topology {
         }
         self.answers.clear();
         self.local_parts = 0;
-        self.is_local_leaving = false;
+        self.local = None;
         // If the new source does not list the local node either, it is still leaving.
         self.departures.reset(self.departures.is_local_leaving().into());
         self.awaits_list = true;
@@ -340,8 +370,7 @@ impl Topology {
     /// Handles a new name of the local node, which the source may have reported as another node.
     pub(crate) fn set_local(&mut self, name: &NodeName) {
         self.local_parts = self.get(name).map_or(0, |local| local.parts);
-        self.is_local_leaving =
-            self.get(name).is_some_and(|local| !local.is_heartbeat && local.node.is_leaving());
+        self.local = self.get(name).map(|local| local.node.clone());
         self.departures
             .reset(self.get(name).filter(|it| it.absence().is_none()).map_or(0, |local| local.parts));
         self.remove(name);

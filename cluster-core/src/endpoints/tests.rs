@@ -376,3 +376,56 @@ fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
     }
     daemon.restart().check("d", "10.1.0.1 2 stale");
 }
+
+impl Daemon {
+    /// The source lists these nodes, with the mark `!` if they terminate, and `%` if they don't serve any more.
+    fn list_pods(&mut self, pods: &str) -> &mut Self {
+        let nodes = pods.split(' ').map(|pod| {
+            let node = Node::new(name(pod.trim_end_matches(['!', '%'])));
+            let node = if pod.contains('!') { node.with_leaving() } else { node };
+            if pod.contains('%') { node.with_not_serving() } else { node }
+        });
+        self.membership.handle_report(&topology(), Report::Reset(View::complete(nodes)), self.now).unwrap();
+        self
+    }
+}
+
+/// The expectations are those of kube-proxy, in KEP-1669.
+#[test]
+fn terminating_instances_that_still_serve_are_the_last_resort() {
+    for local in [None, Some("d1")] {
+        let mut daemon = Daemon::formed(local);
+        daemon.list_pods("d1! d2 w3").check("d", "2");
+        daemon.list_pods("d1! d2! w3").check("d", "1 2");
+        daemon.list_pods("d1!% d2! w3").check("d", "2");
+        daemon.list_pods("d1!% d2!% w3").check("d", "");
+    }
+
+    // An instance that still answers is a better bet than one that was just lost.
+    Daemon::formed(None).list_pods("d1! d2 w3").lose("d2", Unreachable).check("d", "1");
+}
+
+#[test]
+fn a_terminating_instance_is_no_last_resort_if_it_drains_fails_or_dies() {
+    let terminate = || {
+        let mut daemon = Daemon::formed(None);
+        daemon.list_pods("d1! d2!% w3").check("d", "1");
+        daemon
+    };
+    terminate().describe(node("d1").with_leaving()).check("d", "");
+    terminate().describe(node("d1").with_failure("its check fails")).check("d", "");
+    terminate().lose("d1", Stopped).check("d", "");
+    terminate().lose("d1", Unreachable).check("d", "");
+}
+
+#[test]
+fn the_old_color_serves_only_until_the_new_one_has_had_its_first_probe() {
+    let switch = || {
+        let mut daemon = Daemon::formed(None);
+        daemon.membership.set_missing_is_leaving(&topology(), true, daemon.now);
+        daemon.list_pods("d5 w3 w4").check("d", "1 2");
+        daemon
+    };
+    switch().answer("d5").check("d", "5");
+    switch().describe(node("d5").with_failure("its check fails")).check("d", "");
+}

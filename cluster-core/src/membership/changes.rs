@@ -191,7 +191,9 @@ impl Membership {
         decision: Option<&Decision>,
         recovery: Recovery,
     ) -> Demand {
-        let mut demand = Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery };
+        let sighting = self.records.get(node).and_then(Record::sighting);
+        let mut demand =
+            Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery, sighting };
         let mut addresses = Vec::new();
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
         for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec().connector == Some(connector))
@@ -224,6 +226,16 @@ impl Membership {
         set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
+
+        let mut is_last_resort = decision.as_ref().is_some_and(|it| it.is_last_resort);
+        if self.local_name() == Some(node) {
+            self.overview.reach.is_local_serving = self.is_local_serving();
+            is_last_resort = self.is_local_serving()
+                && self.listing.as_ref().is_some_and(|it| it.is_leaving() && it.is_serving());
+        }
+        set(&mut self.overview.reach.last_resort, node, is_last_resort);
+        set(&mut self.overview.reach.idle, node, decision.as_ref().is_some_and(|it| it.is_idle));
+
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
         let mut is_removed = false;
         for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {

@@ -28,6 +28,10 @@ pub(super) struct Decision {
     pub(super) contact: Option<Contact>,
     /// Present if only a lack of contact keeps the member from being up.
     pub(super) outage: Option<OutageKind>,
+    /// Whether the member would be up, but for a source that reports that it will end.
+    pub(super) is_last_resort: bool,
+    /// Whether no source lists the member as serving. With a connector, it may be up all the same.
+    pub(super) is_idle: bool,
     /// One entry for each source of the evidence.
     pub(super) sources: Vec<SourceDecision>,
 }
@@ -76,7 +80,26 @@ pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
         MemberState::Discovered if reason.is_none() => Some(OutageKind::Awaited),
         _ => outage(evidence, death, &sources),
     };
-    Decision { state, reason, death, is_unconfirmed, contact, outage, sources }
+    let is_last_resort = state == MemberState::Leaving && still_serves(evidence);
+    let is_idle = !evidence.sources.iter().any(is_listed_as_serving);
+    Decision { state, reason, death, is_unconfirmed, contact, outage, is_last_resort, is_idle, sources }
+}
+
+/// Whether a leaving member would be up if its sources didn't report that it will end. A drain still counts against it.
+fn still_serves(evidence: &Evidence<'_>) -> bool {
+    let mut staying = evidence.clone();
+    for source in &mut staying.sources {
+        if source.service.readiness == Readiness::Leaving && source.is_serving {
+            source.service.readiness = Readiness::Ready;
+        }
+    }
+    state(&staying, death(&staying), None).0 == MemberState::Up
+}
+
+fn is_listed_as_serving(source: &Source<'_>) -> bool {
+    // The list from before a restart counts until the source has answered again.
+    let is_listed = !matches!(source.status.absence(), Some(Absence::Missing { .. } | Absence::Silent));
+    is_listed && source.is_serving && source.service == Service::default()
 }
 
 /// Whether the last word of the node or of its sources is that it doesn't serve. No network fault explains that.

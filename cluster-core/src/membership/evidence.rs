@@ -30,6 +30,8 @@ pub(super) struct Source<'a> {
     pub(super) status: Status,
     /// Statement of the source. It is ready for a heartbeat, whose content is the description.
     pub(super) service: Service<'a>,
+    /// See [`Node::with_not_serving`](crate::Node::with_not_serving).
+    pub(super) is_serving: bool,
     pub(super) prune: PrunePolicy,
     /// `None` if the topology has no connector.
     pub(super) connection: Option<ConnectionEvidence<'a>>,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use super::{
     Membership,
-    decision::{Decision, SourceDecision, draining, terminating},
+    decision::{Decision, SourceDecision},
     evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source},
     origins,
     record::Record,
@@ -16,7 +16,6 @@ use crate::{
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
     name::NodeName,
     node::{Node, Readiness},
-    reason::{Reason, ReasonCode},
 };
 
 impl Membership {
@@ -64,7 +63,8 @@ impl Membership {
             is_restored: connection.is_some_and(Connection::is_restored),
             reason: connection.and_then(Connection::reason),
         });
-        Source { claim, status: reported.status(), service, prune: spec.prune, connection }
+        let is_serving = reported.node().is_serving();
+        Source { claim, status: reported.status(), service, is_serving, prune: spec.prune, connection }
     }
 
     /// Returns the connection to a node by the connector of a topology.
@@ -168,50 +168,23 @@ impl Membership {
             silent: decided.is_silent,
         }
     }
-
-    /// Returns the member of the local node. Its daemon has no doubt that it lives.
-    pub(super) fn local_member(&self, local: &Node, wall: SystemTime) -> Member {
-        let old = self.members.get(local.name()).map(Arc::as_ref);
-        let has_left = self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
-        let (state, reason) = match self.absence.clone() {
-            // As at the other nodes, the member stays `leaving` when its application ends.
-            _ if self.is_terminating() && !has_left => (MemberState::Leaving, Some(terminating())),
-            None if local.is_leaving() => (MemberState::Leaving, Some(draining(service(local).maintenance))),
-            None => (MemberState::Up, None),
-            reason if old.is_some_and(Member::has_been_up) => (MemberState::Down, reason),
-            reason => (MemberState::Discovered, reason),
-        };
-        Member {
-            name: local.name().clone(),
-            is_self: true,
-            state,
-            incarnation: local.incarnation(),
-            addresses: local.addresses().map(str::to_owned).collect(),
-            attributes: local.attributes().collect(),
-            topologies: Arc::default(),
-            since: since(old, state, wall),
-            reason,
-            evidence: SavedEvidence {
-                runtime_attributes: self.local_state.runtime_attributes.clone(),
-                drain: self.local_state.drain.clone(),
-                failure: None,
-                ..saved_evidence(Some(local), old, state)
-            },
-        }
-    }
 }
 
-fn service(node: &Node) -> Service<'_> {
+pub(super) fn service(node: &Node) -> Service<'_> {
     let readiness = node.readiness();
     let maintenance = if readiness == Readiness::Leaving { node.entry(MAINTENANCE_ATTRIBUTE) } else { None };
     Service { readiness, failure: node.failure(), maintenance }
 }
 
-fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTime {
+pub(super) fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTime {
     old.filter(|old| old.state == state).map_or(wall, |old| old.since)
 }
 
-fn saved_evidence(description: Option<&Node>, old: Option<&Member>, state: MemberState) -> SavedEvidence {
+pub(super) fn saved_evidence(
+    description: Option<&Node>,
+    old: Option<&Member>,
+    state: MemberState,
+) -> SavedEvidence {
     let Service { readiness, failure, .. } = description.map(service).unwrap_or_default();
     SavedEvidence {
         readiness,

@@ -22,13 +22,13 @@ mod damping;
 mod decision;
 mod evidence;
 mod explain;
+mod local;
 mod members;
 mod origins;
 mod overview;
 mod record;
 mod restore;
 mod status;
-mod terminating;
 
 #[cfg(test)]
 mod tests;
@@ -134,10 +134,10 @@ pub struct Membership {
     local: Option<Node>,
     /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
-    /// Result of [`Membership::is_terminating`] after the previous input.
-    was_terminating: bool,
-    /// Local member, if it was terminating before a restart or a reload. It counts until the sources have answered.
-    saved_terminating: Option<Arc<Member>>,
+    /// The local node as its sources describe it, if any of them does.
+    listing: Option<Node>,
+    /// The listing from before a restart or a reload. It counts until the sources have answered.
+    saved_listing: Option<Node>,
     local_state: LocalState,
     /// See [`Membership::set_local_hosts`].
     local_hosts: BTreeSet<String>,
@@ -168,8 +168,8 @@ impl Membership {
         let mut membership = Self {
             local: None,
             absence: None,
-            was_terminating: false,
-            saved_terminating: None,
+            listing: None,
+            saved_listing: None,
             local_state: LocalState::default(),
             local_hosts: BTreeSet::new(),
             revision,
@@ -186,15 +186,15 @@ impl Membership {
             confirmations: Vec::new(),
             events: Vec::new(),
         };
-        membership.save_terminating();
+        membership.save_listing();
         if let Some(node) = local {
             membership.set_local(node, now);
         }
         membership
     }
 
-    /// Sets or changes the local node. Reports about its name are ignored from now on, and no connection to
-    /// it is made.
+    /// Sets or changes the local node. Reports about its name describe the local member from now on, and no
+    /// connection to it is made.
     pub fn set_local(&mut self, node: Node, now: Now) {
         self.detect_freeze(now);
         let name = node.name().clone();
@@ -202,6 +202,7 @@ impl Membership {
         if previous.as_ref().is_none_or(|previous| *previous.name() != name) {
             self.topologies.values_mut().for_each(|topology| topology.set_local(&name));
         }
+        self.update_listing();
         for connector in self.connectors.values_mut() {
             connector.remove(&name);
         }
@@ -318,7 +319,7 @@ impl Membership {
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
         let Some(topology) = self.topologies.get_mut(name) else { return };
         topology.replace_source(now);
-        self.save_terminating();
+        self.save_listing();
         self.refresh_unconfirmed(name, now);
         self.finish(now);
     }
@@ -465,8 +466,8 @@ impl Membership {
     /// Ends each input: derives the members of changed connections, removes nodes that are due, starts
     /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
-        let is_terminating = self.refresh_terminating(now);
-        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || is_terminating;
+        self.refresh_listing(now);
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || self.is_terminating();
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };

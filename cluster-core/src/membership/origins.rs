@@ -19,17 +19,33 @@ pub(super) fn save<'a>(
     description: Option<&Node>,
 ) -> Option<Arc<Origins>> {
     lists.clone().next()?;
-    let addresses = |node: &Node| Vec::from_iter(node.addresses().map(str::to_owned));
-    let own_keys = description.into_iter().flat_map(Node::attributes);
-    let own_attributes = own_keys.map(|(key, _)| key.to_owned()).collect();
     let partial = lists.filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
     let origins = Origins {
         listed_addresses: BTreeMap::from_iter(partial.map(|(name, node)| (name.clone(), addresses(node)))),
         heartbeat_addresses: heartbeats.collect(),
-        own_addresses: description.map(addresses).unwrap_or_default(),
-        own_attributes,
+        ..own(description)
     };
     (origins != Origins::default()).then(|| Arc::new(origins))
+}
+
+/// Returns the origins that mark the parts of a description as the node's own.
+pub(super) fn own(description: Option<&Node>) -> Origins {
+    let keys = description.into_iter().flat_map(Node::attributes);
+    Origins {
+        own_addresses: description.map(addresses).unwrap_or_default(),
+        own_attributes: keys.map(|(key, _)| key.to_owned()).collect(),
+        ..Origins::default()
+    }
+}
+
+fn addresses(node: &Node) -> Vec<String> {
+    node.addresses().map(str::to_owned).collect()
+}
+
+/// Returns the saved local member with only the attributes that its sources have added.
+pub(super) fn listed_local(member: &Member) -> Node {
+    let origins = member.evidence.origins.as_ref();
+    node(member, &[], |key| origins.is_some_and(|it| !it.own_attributes.iter().any(|own| own == key)))
 }
 
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.

@@ -9,6 +9,7 @@ use std::{
 
 use super::{damping::Damping, evidence::ProbeStatus};
 use crate::{
+    connections::Sighting,
     discovery::{Living, ReportedNode},
     member::Member,
     node::Node,
@@ -216,6 +217,17 @@ impl Record {
             LastResult::Unanswered => ProbeStatus::Unanswered,
             LastResult::UnansweredSinceRestart => ProbeStatus::UnansweredSinceRestart,
             LastResult::Dead { liveness, since } => ProbeStatus::Dead { liveness, since, is_damped },
+        }
+    }
+
+    /// Returns which incarnation answers, or was last seen on a machine that is unreachable now.
+    pub(super) fn sighting(&self) -> Option<Sighting> {
+        match (&self.answer, self.last) {
+            (Some(answer), _) => answer.incarnation().map(Sighting::Answers),
+            (None, LastResult::Dead { liveness: Liveness::Unreachable, .. }) => {
+                self.incarnation().map(Sighting::Unreachable)
+            }
+            _ => None,
         }
     }
 

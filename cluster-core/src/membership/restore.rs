@@ -24,7 +24,7 @@ impl Membership {
         now: Now,
     ) {
         if self.topologies.is_empty() {
-            self.saved_terminating = None;
+            self.saved_listing = None;
         }
         if self.is_terminating() {
             // If the first list does not contain the local node, it is still leaving.
@@ -40,6 +40,7 @@ impl Membership {
             }
             self.restore_evidence(member, now);
         }
+        self.update_listing();
         for member in &members {
             let cause = self.removal_cause(member);
             self.update(&member.name, Recovery::None, &cause, now);

@@ -118,7 +118,7 @@ pub struct ConnectRetry {
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Prune {
     policy: PrunePolicy,
-    is_leaving: bool,
+    is_leaving: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -131,8 +131,9 @@ struct PruneTable {
     /// the source.
     hold: ConfigDuration,
     /// Whether a node is `leaving` from the first result without it, unless that result is empty. Set it if the
-    /// source removes a node before it stops, as Nomad does. Do not set it for Consul.
-    leaving: bool,
+    /// source removes a node before it stops, as Nomad does. Do not set it for Consul. Default: `true` for the strategy
+    /// `kubernetes`, otherwise `false`.
+    leaving: Option<bool>,
 }
 
 impl Options {
@@ -239,15 +240,16 @@ impl Prune {
         self.policy
     }
 
-    /// Whether a missing node is `leaving`.
-    pub(crate) const fn is_leaving(self) -> bool {
-        self.is_leaving
+    /// Whether a node that is missing from the lists of a strategy is `leaving`.
+    pub(crate) fn is_leaving(self, strategy: &str) -> bool {
+        // kube-proxy stops using a pod as soon as its Service does.
+        self.is_leaving.unwrap_or(strategy == "kubernetes" && !self.policy.never)
     }
 }
 
 impl From<PrunePolicy> for Prune {
     fn from(policy: PrunePolicy) -> Self {
-        Self { policy, is_leaving: false }
+        Self { policy, is_leaving: None }
     }
 }
 
@@ -288,7 +290,7 @@ impl JsonSchema for Prune {
 impl Default for PruneTable {
     fn default() -> Self {
         let policy = PrunePolicy::default();
-        Self { after: policy.after.into(), hold: policy.hold.into(), leaving: false }
+        Self { after: policy.after.into(), hold: policy.hold.into(), leaving: None }
     }
 }
 

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::{Map, Value};
 
-/// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must be up, if
-/// there is one.
+/// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must pass its check
+/// and must not be draining.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
@@ -15,10 +15,14 @@ pub struct ReadyConfig {
     /// Number of members that must be up, including the local node.
     pub min_members: u32,
     /// Topologies that must have answered, even with an empty list. Default: all, but only for ten seconds
-    /// after the start of the daemon. `[]` waits for none.
+    /// after the start of the daemon, unless a source denies access. `[]` waits for none.
     #[serde(deserialize_with = "topologies")]
     #[schemars(with = "Option<Vec<String>>")]
     pub topologies: Option<Vec<TopologyName>>,
+    /// Whether a starting node must join its cluster before it is ready, so that a rollout with a wrong secret or a
+    /// blocked port stops. Every topology must then have answered. If one lists serving instances of the node's own
+    /// service, the node must also have reached one of them. Once it has been ready, this no longer applies.
+    pub require_peer: bool,
     /// Whether the conditions apply only at the start. Later, the daemon stays ready as long as its local
     /// node is up. With `false`, it is not ready whenever fewer than `min_members` members are up. Then the
     /// loss of one node can take all other nodes out of service.
@@ -27,7 +31,7 @@ pub struct ReadyConfig {
 
 impl Default for ReadyConfig {
     fn default() -> Self {
-        Self { min_members: 0, topologies: None, once: true }
+        Self { min_members: 0, topologies: None, require_peer: false, once: true }
     }
 }
 

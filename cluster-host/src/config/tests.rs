@@ -67,9 +67,9 @@ fn reads_all_options_and_their_defaults() {
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None, roles: {} })
-        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
-        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: false }, members_max: 100000, has_cluster_secret: false }
-        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: false, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: false }, members_max: 1000, has_cluster_secret: false }
+        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
+        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
+        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: false, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, has_cluster_secret: false }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -469,7 +469,10 @@ fn an_error_of_a_plugin_is_one_line() {
 #[test]
 fn reads_the_conditions_of_readiness() {
     let of = |text: &str| parse(text).unwrap_or_else(|errors| panic!("{}", lines(&errors))).config;
-    assert_eq!(of("").ready, ReadyConfig { min_members: 0, topologies: None, once: true });
+    assert_eq!(
+        of("").ready,
+        ReadyConfig { require_peer: false, min_members: 0, topologies: None, once: true }
+    );
     let config = of(r#"
         ready = { min_members = 3, topologies = ["a"], once = false }
         [api]
@@ -478,7 +481,7 @@ fn reads_the_conditions_of_readiness() {
         strategy = "epmd"
         "#);
     let topologies = Some(vec!["a".parse().unwrap()]);
-    assert_eq!(config.ready, ReadyConfig { min_members: 3, topologies, once: false });
+    assert_eq!(config.ready, ReadyConfig { require_peer: false, min_members: 3, topologies, once: false });
     assert_eq!(config.api.probe_listen.unwrap().to_string(), "0.0.0.0:4445");
     check(
         "ready = { topologies = [\"ofice\", \"\"] }\n[topologies.office]\nstrategy = \"epmd\"\n",
@@ -499,7 +502,7 @@ fn reads_the_conditions_of_readiness() {
             host.toml:2: api.probe_listen: ":4445" is not a valid address; use unix:PATH or ADDR:PORT, such as unix:/run/cluster-host.sock or 127.0.0.1:4444
             host.toml:4: ready.min_members: expected a whole number from 0 to 4294967295, found -1
             host.toml:5: ready.once: expected true or false, found string "yes"
-            host.toml:6: ready.after: unknown key; possible: `min_members`, `once`, `topologies`
+            host.toml:6: ready.after: unknown key; possible: `min_members`, `once`, `require_peer`, `topologies`
         "#]],
     );
 }

@@ -146,7 +146,11 @@ impl Controller {
         let TopologyUpdate { name, desired, change, connector } = update;
         let was_removed = self.active.removals.remove(name).is_some();
         self.membership.change_topology(desired.spec(name, connector), now);
-        self.membership.set_missing_is_leaving(name, desired.config.prune.is_leaving(), now);
+        self.membership.set_missing_is_leaving(
+            name,
+            desired.config.prune.is_leaving(&desired.config.strategy),
+            now,
+        );
         if change == TopologyChange::Source || was_removed {
             self.membership.replace_source(name, now);
         }

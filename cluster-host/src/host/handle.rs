@@ -186,6 +186,7 @@ impl HostHandle {
             node: node.as_ref(),
             topologies: &topologies,
             is_starting,
+            state_directory: self.state_directory.as_deref(),
         };
         self.readiness.check(inputs)
     }

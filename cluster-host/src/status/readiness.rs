@@ -4,17 +4,22 @@
 //! could take all other nodes out of service.
 
 use std::{
-    fmt,
+    fmt, fs,
+    path::Path,
     sync::{Mutex, PoisonError},
 };
 
 use cluster_client::Topology;
-use cluster_core::{ConnectionState, Member, MemberState, NodeName, ReasonCode, Snapshot};
+use cluster_core::{ConnectionState, Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot};
+use tracing::warn;
 
 use crate::config::{Config, ReadyConfig};
 
 /// Maximum number of topologies that the reasons name.
 const NAMED_MAX: usize = 5;
+/// Empty file in the state directory, which shows that the host has been ready. It outlasts a restart of a sidecar, but
+/// not its pod.
+const WAS_READY_FILE: &str = "was-ready";
 
 /// The conditions of `[ready]`, and whether they have ever been met.
 #[derive(Debug, Default)]
@@ -27,6 +32,10 @@ struct ReadinessState {
     has_node: bool,
     /// Whether the conditions have been met since they last changed.
     reached: bool,
+    /// Whether the host has ever been ready, under any conditions. If it has, it no longer has to prove that it can join.
+    was_ready: bool,
+    /// Reasons of the last warning, so that each probe doesn't repeat it.
+    logged: Vec<String>,
 }
 
 /// State of the cluster that the conditions are about.
@@ -38,6 +47,7 @@ pub(crate) struct ReadinessInputs<'a> {
     pub(crate) topologies: &'a [Topology],
     /// Whether the topologies still have time for their first answer.
     pub(crate) is_starting: bool,
+    pub(crate) state_directory: Option<&'a Path>,
 }
 
 /// The host is ready.
@@ -76,7 +86,8 @@ impl ReadinessCheck {
         let has_node = config.node.is_some() || expects_node;
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.config != config.ready {
-            *state = ReadinessState { config: config.ready.clone(), ..ReadinessState::default() };
+            state.config = config.ready.clone();
+            state.reached = false;
         }
         state.has_node = has_node;
     }
@@ -86,24 +97,41 @@ impl ReadinessCheck {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // After a restart of the host or of a connector, the state of a member can be unconfirmed. Such a
         // member does not make the host ready. A host that was ready before stays ready.
-        let members_up = if state.reached {
-            inputs.snapshot.up().count()
+        let snapshot = inputs.snapshot;
+        let mut members_up = if state.reached {
+            snapshot.up().count()
         } else {
-            inputs.snapshot.confirmed_up().filter(|member| is_certain(member)).count()
+            snapshot.confirmed_up().filter(|member| is_certain(member)).count()
         };
+
+        // The source may be waiting for this very answer before it lists the local node as ready.
+        let local = inputs.node.and_then(|name| snapshot.members.get(name));
         let mut reasons = Vec::new();
-        if state.has_node {
-            reasons.extend(inputs.node_problem().map(str::to_owned));
+        match local {
+            Some(local) if local.is_up() => {}
+            Some(_) if snapshot.is_local_serving() => members_up += 1,
+            _ if state.has_node => reasons.push(node_problem(local.map(AsRef::as_ref)).to_owned()),
+            _ => {}
         }
+
+        let marker = inputs.state_directory.map(|directory| directory.join(WAS_READY_FILE));
+        state.was_ready = state.was_ready || marker.as_ref().is_some_and(|marker| marker.exists());
         if !(state.reached && state.config.once) {
-            reasons.extend(state.config.missing(members_up, inputs));
+            reasons.extend(state.missing(members_up, inputs));
         }
-        if reasons.is_empty() {
-            state.reached = true;
-            Ok(Ready { members_up, is_complete: inputs.snapshot.is_complete() })
-        } else {
-            Err(NotReady { reasons })
+        if !reasons.is_empty() {
+            return Err(NotReady { reasons });
         }
+
+        if !state.was_ready
+            && let Some(marker) = marker
+            && let Err(err) = fs::write(&marker, "")
+        {
+            warn!(file = %marker.display(), %err, "cannot save that the daemon has been ready");
+        }
+        state.reached = true;
+        state.was_ready = true;
+        Ok(Ready { members_up, is_complete: snapshot.is_complete() })
     }
 }
 
@@ -112,47 +140,71 @@ fn is_certain(member: &Member) -> bool {
     member.is_self || member.topologies.iter().any(|report| is_known(report.connection))
 }
 
-impl ReadinessInputs<'_> {
-    /// Returns why the local node is not up. Its own reason may contain names and addresses.
-    fn node_problem(&self) -> Option<&'static str> {
-        let member = self.node.and_then(|name| self.snapshot.members.get(name));
-        let code = member.and_then(|member| member.reason_code());
-        match member.map(|member| member.state) {
-            Some(MemberState::Up) => None,
-            Some(MemberState::Leaving) if code == Some(ReasonCode::Terminating) => {
-                Some("the source of the local node has removed it, or reports that it will end")
-            }
-            Some(MemberState::Leaving) => Some("the local node is draining"),
-            Some(MemberState::Down) => Some("the local node is down"),
-            Some(MemberState::Discovered) | None => Some("the local node is not up yet"),
+/// Returns why the local node doesn't serve. Its own reason may contain names and addresses.
+fn node_problem(local: Option<&Member>) -> &'static str {
+    match local {
+        Some(local)
+            if local.state == MemberState::Leaving && local.evidence.readiness == Readiness::Leaving =>
+        {
+            "the local node is draining"
         }
+        Some(local) if local.state != MemberState::Discovered => "the local node is down",
+        _ => "the local node is not up yet",
     }
 }
 
-impl ReadyConfig {
-    fn missing(&self, up: usize, inputs: ReadinessInputs<'_>) -> Vec<String> {
+impl ReadinessState {
+    /// Returns the conditions of `[ready]` that don't hold.
+    fn missing(&mut self, up: usize, inputs: ReadinessInputs<'_>) -> Vec<String> {
         let mut missing = Vec::new();
-        if u32::try_from(up).is_ok_and(|up| up < self.min_members) {
-            missing.push(format!("{up} of at least {} members are up", self.min_members));
+        if u32::try_from(up).is_ok_and(|up| up < self.config.min_members) {
+            missing.push(format!("{up} of at least {} members are up", self.config.min_members));
         }
-        let unreported =
-            inputs.topologies.iter().filter(|topology| self.awaits(topology, inputs.is_starting));
-        let unreported: Vec<_> = unreported.collect();
-        missing.extend(unreported.iter().take(NAMED_MAX).map(|topology| {
+
+        let awaited =
+            Vec::from_iter(inputs.topologies.iter().filter(|it| self.awaits(it, inputs.is_starting)));
+        missing.extend(awaited.iter().take(NAMED_MAX).map(|topology| {
             format!("topology {} has not answered yet ({})", topology.name, topology.status.health)
         }));
-        if let Some(more) = unreported.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-            missing.push(format!("{more} more topologies"));
+        if awaited.len() > NAMED_MAX {
+            missing.push(format!("{} more topologies", awaited.len() - NAMED_MAX));
+        }
+
+        let must_join = self.config.require_peer && !self.was_ready;
+        let peer = if must_join { inputs.snapshot.unreached_peer() } else { None };
+        if peer.is_some() {
+            let reason =
+                "none of the node's serving peers can be reached, as with a wrong secret or a blocked port";
+            missing.push(reason.to_owned());
+        }
+
+        // The first seconds of an ordinary start deserve no warning.
+        let is_stuck = !inputs.is_starting && (peer.is_some() || !awaited.is_empty());
+        if is_stuck && self.logged != missing {
+            let cause = peer.and_then(|peer| peer.reason.as_ref());
+            warn!(
+                reason = missing.join("; "),
+                peer = peer.map(|peer| peer.name.as_str()),
+                cause = cause.map(Reason::message),
+                help = "run `cluster-host doctor`",
+                "not ready"
+            );
+            self.logged.clone_from(&missing);
         }
         missing
     }
 
     fn awaits(&self, topology: &Topology, is_starting: bool) -> bool {
-        let is_required = match &self.topologies {
-            None => is_starting,
-            // A strategy that only reports changes may never report that its nodes are known. Any report is
-            // enough later.
+        let is_required = match &self.config.topologies {
+            // A strategy that only reports changes may never report that its nodes are known. Any report is enough later.
             Some(named) => named.contains(&topology.name) && (is_starting || topology.last_success.is_none()),
+            None if is_starting => true,
+            None if self.was_ready => false,
+            // An outage passes, so it needn't hold up the start for long. A missing permission doesn't.
+            None => {
+                topology.status.health == Health::Denied
+                    || (self.config.require_peer && topology.last_success.is_none())
+            }
         };
         is_required && !topology.status.answered
     }

@@ -208,7 +208,8 @@ fn distinguishes_pods_that_left_from_missing_pods() {
     check(&none, &ready, &unready, "=1 not ready");
     check(&none, &unready, &nothing, "-1");
     check(&none, &ready, &ending, "=1 leaving");
-    check(&all, &ready, &unready, "");
+    // The pod stays a member, and only gets the mark that it doesn't serve.
+    check(&all, &ready, &unready, "=1");
     check(&all, &ending, &nothing, "-1");
     check(&drop, &ready, &terminating, "-1");
     // The Service publishes pods that are not ready, so `ready` is true until the end.
@@ -357,9 +358,9 @@ fn explains_why_there_are_no_nodes() {
         assert!(note.contains(expected), "{expected} in {note}");
     };
     check(json!({}), &[], "nothing matches the selector");
-    check(json!({}), &[slice("s", "svc", "IPv4", &json!([]))], "contain no pods");
+    check(json!({}), &[slice("s", "svc", "IPv4", &json!([]))], "the Service has no pods");
     let not_ready = json!([{ "addresses": ["10.0.0.1"], "conditions": { "ready": false } }]);
-    check(json!({}), &[slice("s", "svc", "IPv4", &not_ready)], "none of 1 pods is used");
+    check(json!({}), &[slice("s", "svc", "IPv4", &not_ready)], "no pod is used");
     let hostname = json!({ "mode": "hostname", "kubernetes_service_name": "svc" });
     let nameless = [slice("s", "svc", "IPv4", &json!([endpoint("10.0.0.1", "a", false)]))];
     check(hostname, &nameless, "1 pods have no valid node name: no host name");

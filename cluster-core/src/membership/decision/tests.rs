@@ -271,6 +271,7 @@ impl Values {
                     connections.into_iter().chain([None]).map(|connection| (*status, connection))
                 }) {
                     sources.push(Source {
+                        is_serving: true,
                         claim,
                         status,
                         service,

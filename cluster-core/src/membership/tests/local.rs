@@ -6,7 +6,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn reports_about_the_local_node_are_ignored() {
+fn the_local_node_is_neither_connected_nor_removed() {
     check(expect![[r#"
         topology t by tcp
             0.0 topology_changed t
@@ -17,6 +17,7 @@ fn reports_about_the_local_node_are_ignored() {
             0.0 -> tcp connect a
             0.0 node_up a up t=up
         t +[me~eu] -[]
+            0.0 node_updated me~eu up
         tcp up me
         tcp reports [a me]
         unmanaged of t

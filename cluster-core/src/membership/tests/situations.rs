@@ -91,6 +91,145 @@ fn the_local_pod_terminates() {
 }
 
 #[test]
+fn the_local_pod_is_not_ready() {
+    let mut cluster = Scenario::with(NONE, "a");
+    for (list, state) in [("a me", "up"), ("a me?", "down"), ("a me", "up")] {
+        cluster.list(list);
+        assert_eq!(cluster.local_state(), state, "{list}");
+        assert!(cluster.membership.snapshot().is_local_serving());
+    }
+
+    // With a connector, the connections decide, as they do for any other pod.
+    let mut cluster = Scenario::with(Tcp, "a");
+    cluster.list("a me?");
+    assert_eq!(cluster.local_state(), "up");
+}
+
+#[test]
+fn what_a_source_says_about_the_local_node_outlasts_a_restart() {
+    for interrupt in INTERRUPTIONS {
+        let mut cluster = Scenario::with(NONE, "a");
+        let zone = |cluster: &Scenario| {
+            cluster.membership.snapshot().members["me@h"].attributes.get("zone").map(str::to_owned)
+        };
+        cluster.list("a me~north?");
+        assert_eq!(zone(&cluster).as_deref(), Some("north"));
+
+        cluster.events.clear();
+        interrupt(&mut cluster);
+        assert_eq!(cluster.local_state(), "down");
+        cluster.list("a me~north?");
+        cluster.check_no_events();
+
+        // The node's own attributes take precedence.
+        cluster.set_local("me~south");
+        assert_eq!(zone(&cluster).as_deref(), Some("south"));
+    }
+}
+
+#[test]
+fn the_service_does_not_select_the_local_pod() {
+    let list = |cluster: &mut Scenario, name: &str| {
+        cluster.report(Report::Reset(View::complete([crate::Node::try_new(name).unwrap()])));
+    };
+    for (is_complete_source, listed, state) in
+        [(true, "me@elsewhere", "down"), (true, "db@elsewhere", "up"), (false, "me@elsewhere", "up")]
+    {
+        let mut cluster = Scenario::with(NONE, "a");
+        cluster.set_missing_is_leaving(is_complete_source);
+        list(&mut cluster, listed);
+        assert_eq!(cluster.local_state(), state, "{listed}");
+    }
+}
+
+#[test]
+fn a_dead_machine_is_replaced_under_the_same_name() {
+    let lose = |connect| {
+        let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
+        cluster.list("a b");
+        cluster.declare("b/1", Unreachable);
+        cluster.wait(20);
+        cluster
+    };
+
+    // The control: after a network fault, the same incarnation answers, and the connection still works.
+    let mut cluster = lose(Beam);
+    cluster.answer_probes("b/1");
+    cluster.check("a b");
+
+    // At first, only the new pod's sidecar runs. Then its Erlang node starts, and later it connects.
+    let mut cluster = lose(Beam);
+    for answer in ["b?", "b/2"] {
+        cluster.answer_probes(answer);
+        cluster.wait(10);
+        cluster.check("a b:down");
+    }
+    cluster.restart();
+    cluster.report_connection("b", Ok(()));
+    cluster.answer_probes("b/2");
+    assert_eq!(cluster.code("b"), Some(ReasonCode::ConnectionLost));
+    cluster.report_connection("b", Err("the connection was replaced".into()));
+    cluster.report_connection("b", Ok(()));
+    cluster.check("a b");
+
+    // Erlang would have closed a dead connection after 75 s.
+    let mut cluster = lose(Beam);
+    cluster.answer_probes("b/2");
+    cluster.wait(54);
+    cluster.check("a b:down");
+    cluster.wait(1);
+    cluster.check("a b");
+
+    // The daemon replaces a connection of its own.
+    let mut cluster = lose(Tcp);
+    let attempts = cluster.membership.dials();
+    cluster.answer_probes("b/2");
+    cluster.check("a b:down");
+    cluster.wait(1);
+    cluster.check("a b");
+    assert_ne!(cluster.membership.dials(), attempts);
+}
+
+#[test]
+fn only_a_serving_peer_shows_that_a_starting_node_has_joined() {
+    let start = |connect, list| {
+        let mut cluster = Scenario::new(connect);
+        cluster.use_detector(true);
+        cluster.run();
+        cluster.list(list);
+        cluster
+    };
+    let has_joined = |cluster: &Scenario| cluster.membership.snapshot().unreached_peer().is_none();
+
+    // There is nobody to join in a cold start, nor in a list that is about another service.
+    assert!(has_joined(&start(NONE, "me? a? b% c!")));
+    assert!(has_joined(&start(NONE, "a b")));
+
+    // The other new pod has the same wrong secret.
+    let mut cluster = start(NONE, "me? a b?");
+    cluster.answer_probes("b");
+    assert!(!has_joined(&cluster));
+    cluster.restart();
+    cluster.list("me? a b?");
+    assert!(!has_joined(&cluster));
+
+    // The peer's own check may be waiting for this node.
+    cluster.answer_probes("a#");
+    assert!(has_joined(&cluster));
+
+    // A firewall lets the probes pass, but not Erlang's connections.
+    let mut cluster = start(Beam, "me? a");
+    cluster.answer_probes("a");
+    cluster.wait(30);
+    assert!(!has_joined(&cluster));
+
+    // A node with libcluster has no failure detector.
+    let mut cluster = start(Beam, "me? a");
+    cluster.report_connection("a", Ok(()));
+    assert!(has_joined(&cluster));
+}
+
+#[test]
 fn a_source_removes_a_node_before_it_stops() {
     for connect in [NONE, Tcp] {
         let mut cluster = Scenario::with(connect, "a b c");
@@ -707,6 +846,11 @@ fn a_machine_loses_power() {
         cluster.check("a:down b");
         assert_eq!(cluster.code("a"), Some(ReasonCode::Unreachable));
         cluster.answer_probes("a/2");
+        if connect == Beam {
+            // The new Erlang node connects, which replaces the dead connection.
+            cluster.report_connection("a", Err("the connection was replaced".into()));
+            cluster.report_connection("a", Ok(()));
+        }
         cluster.wait(1);
         cluster.check("a b");
     }

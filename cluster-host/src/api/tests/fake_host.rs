@@ -334,6 +334,7 @@ impl Backend for FakeHost {
             node: Some(&self.node),
             topologies: &self.topologies,
             is_starting: true,
+            state_directory: None,
         };
         self.readiness.check(inputs)
     }

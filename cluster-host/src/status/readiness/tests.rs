@@ -1,4 +1,4 @@
-use cluster_core::{Health, MemberTopology};
+use cluster_core::MemberTopology;
 
 use super::*;
 use crate::api::tests::fake_host::{at, bare_member, snapshot, topology};
@@ -42,14 +42,20 @@ fn check_at(
             since: at(0),
             reason: None,
             removed_at: None,
-            readiness: cluster_core::Readiness::Ready,
+            readiness: Readiness::Ready,
             silent: false,
         };
         let name = format!("{}@h", member.trim_end_matches(['-', '?']));
         Member { topologies: [reported].into(), ..bare_member(&name, state) }
     });
     let (snapshot, node) = (snapshot(1, members), "a@h".parse().unwrap());
-    let inputs = ReadinessInputs { snapshot: &snapshot, node: Some(&node), topologies, is_starting };
+    let inputs = ReadinessInputs {
+        snapshot: &snapshot,
+        node: Some(&node),
+        topologies,
+        is_starting,
+        state_directory: None,
+    };
     let checked = readiness.check(inputs);
     checked.map(|ready| ready.to_string()).map_err(|error| error.to_string())
 }
@@ -64,15 +70,37 @@ fn by_default_each_topology_must_answer_at_the_start() {
     let waits = refused("topology office has not answered yet (denied)");
     let topologies = [topology(), unreported("office")];
     assert_eq!(check(&readiness, "a", &topologies), waits);
-    assert_eq!(
-        check_at(&ReadinessCheck::default(), "a", &topologies, false),
-        Ok("ready: 1 member is up".to_owned())
-    );
     assert_eq!(check(&readiness, "", &[topology()]), Ok("ready: 0 members are up".to_owned()));
     assert_eq!(check(&readiness, "a-", &[unreported("office")]), Ok("ready: 0 members are up".to_owned()));
     let many: Vec<_> = (0..NAMED_MAX + 2).map(|number| unreported(&format!("t{number}"))).collect();
     let message = check(&ReadinessCheck::default(), "a", &many).unwrap_err();
     assert!(message.ends_with("topology t4 has not answered yet (denied); 2 more topologies"), "{message}");
+}
+
+#[test]
+fn a_denied_source_holds_up_the_start_for_good_but_an_outage_does_not() {
+    let denied = [unreported("office")];
+    let waits = refused("topology office has not answered yet (denied)");
+    assert_eq!(check_at(&ReadinessCheck::default(), "a", &denied, false), waits);
+
+    let mut failing = [unreported("office")];
+    failing[0].status.health = Health::Degraded;
+    assert!(check_at(&ReadinessCheck::default(), "a", &failing, false).is_ok());
+
+    let strict = ReadinessCheck::default();
+    strict.configure(&config(ReadyConfig { require_peer: true, ..ReadyConfig::default() }), false);
+    let waits = refused("topology office has not answered yet (degraded)");
+    assert_eq!(check_at(&strict, "a", &failing, false), waits);
+}
+
+#[test]
+fn a_host_that_was_ready_is_not_held_up_by_a_denied_source() {
+    let readiness = ReadinessCheck::default();
+    assert!(check_at(&readiness, "a", &[topology()], false).is_ok());
+
+    // Neither other conditions nor `once = false` make it start over.
+    readiness.configure(&config(ready(1, false)), false);
+    assert!(check_at(&readiness, "a", &[unreported("office")], false).is_ok());
 }
 
 #[test]

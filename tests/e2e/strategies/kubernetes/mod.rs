@@ -8,6 +8,7 @@ mod operations;
 mod options;
 mod outages;
 pub(crate) mod rights;
+mod rollouts;
 mod secrets;
 mod tls;
 

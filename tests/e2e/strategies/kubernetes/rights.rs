@@ -93,7 +93,7 @@ fn finds_nodes_once_it_has_the_role() {
     site.api.deny_namespace(NAMESPACE);
     let host = site.start("");
     wait_health(&host, "denied", &["may not list endpointslices", ALL]);
-    assert_eq!(host.view().up().len(), 1, "only the local node is up");
+    assert!(host.view().up().is_empty(), "not even the daemon's own pod is known to be ready");
     site.api.allow_namespace(NAMESPACE);
     host.wait_up(&[A, B]);
     wait_health(&host, "running", &[]);
