@@ -525,7 +525,7 @@ impl Connection {
 
     /// Returns why the connection doesn't count as up.
     pub(crate) fn reason(&self) -> Option<&Reason> {
-        self.reason.as_ref().or(self.doubt.as_ref().map(|doubt| &doubt.reason))
+        self.reason.as_ref().or_else(|| self.doubt.as_ref().map(|doubt| &doubt.reason))
     }
 
     /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have
