@@ -25,4 +25,3 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: shop
-  namespace: store

@@ -1,12 +1,20 @@
-# Headless Service: cluster-host reads the list of its pods. It serves no traffic.
+# Your clients use this Service.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop
+spec:
+  selector: { app: shop }
+  ports:
+  - { name: http, port: 4000 }
+---
+# This one carries no traffic. It only lists the pods that should form a cluster.
 apiVersion: v1
 kind: Service
 metadata:
   name: shop-nodes
 spec:
   clusterIP: None
-  selector:
-    app: shop
+  selector: { app: shop }
   ports:
-  - name: epmd
-    port: 4369
+  - { name: epmd, port: 4369 }

@@ -1,0 +1,21 @@
+# Each watcher has its own Service, so that CoreDNS can tell them apart and ask the other one. Behind a shared
+# Service, kube-proxy would keep sending queries to a dead node for most of a minute.
+apiVersion: v1
+kind: Service
+metadata:
+  name: watcher-0
+spec:
+  selector: { statefulset.kubernetes.io/pod-name: watcher-0 }
+  ports:
+  - { name: dns, port: 8600, protocol: UDP }
+  - { name: dns-tcp, port: 8600 }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: watcher-1
+spec:
+  selector: { statefulset.kubernetes.io/pod-name: watcher-1 }
+  ports:
+  - { name: dns, port: 8600, protocol: UDP }
+  - { name: dns-tcp, port: 8600 }

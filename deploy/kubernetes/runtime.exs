@@ -1,0 +1,20 @@
+import Config
+
+# Outside Kubernetes, as in `mix test`, there is nothing to discover.
+if namespace = System.get_env("POD_NAMESPACE") do
+  config :cluster_host,
+    cluster: namespace,
+    failure_detector: true,
+    ready: [require_peer: true],
+    api: [probe_listen: "[::]:4445"],
+    topologies: [
+      shop: [
+        strategy: "kubernetes",
+        config: [
+          kubernetes_node_basename: "shop",
+          kubernetes_service_name: "shop-nodes",
+          mode: System.get_env("NODE_NAME_MODE", "ip")
+        ]
+      ]
+    ]
+end
