@@ -6,6 +6,7 @@ if namespace = System.get_env("POD_NAMESPACE") do
     cluster: namespace,
     failure_detector: true,
     ready: [require_peer: true],
+    state: [directory: "/tmp/cluster_host"],
     api: [probe_listen: "[::]:4445"],
     topologies: [
       shop: [

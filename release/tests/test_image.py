@@ -28,10 +28,10 @@ class Image(Lab):
             writable = run("find", root, "-uid", "65532", "-printf", "%P %m\n")
             self.assertEqual(sorted(writable.splitlines()), ["run/cluster-host 700", "var/lib/cluster-host 700"])
 
-    def test_the_quick_start_connects_the_pods_with_a_real_api_server(self):
+    def test_the_sidecar_connects_the_pods_with_a_real_api_server(self):
         image, config = self.build(NATIVE)
         self.start_kubernetes()
-        self.apply_quick_start()
+        self.apply_manifests()
         self.wait_for(3, lambda: len(self.api(PODS)["items"]))
         pods = {f"10.1.0.{number}": pod for number, pod in enumerate(self.api(PODS)["items"], 2)}
         started = {address: self.start_pod(pod, address, image, config) for address, pod in pods.items()}
@@ -92,12 +92,11 @@ class Image(Lab):
         except OSError:
             return False
 
-    def apply_quick_start(self):
+    def apply_manifests(self):
         self.api("api/v1/namespaces", {"metadata": {"name": "store"}})
         self.api("api/v1/namespaces/store/secrets", {"metadata": {"name": "shop"}, "stringData": {"cookie": COOKIE}})
-        page = (REPOSITORY / "docs/strategies/kubernetes.md").read_text()
-        for manifest in re.search(r"## Quick start.*?```yaml\n(.*?)```", page, re.DOTALL)[1].split("---\n"):
-            version, kind = re.match(r"apiVersion: (\S+)\nkind: (\S+)", manifest).groups()
+        for manifest in (REPOSITORY / "release/tests/sidecar.yaml").read_text().split("---\n"):
+            version, kind = re.search(r"apiVersion: (\S+)\nkind: (\S+)", manifest).groups()
             self.api(f"{'api' if version == 'v1' else 'apis'}/{version}/namespaces/store/{kind.lower()}s", manifest, "yaml")
 
     def start_pod(self, pod, address, image, config):

@@ -18,7 +18,7 @@ export PROPTEST_RNG_SEED ?= 1
 # By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
 export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
-REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers postgres nginx caddy python))
+REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers kubectl postgres nginx caddy python))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
@@ -128,7 +128,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-elixir-real test-netsplits workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-elixir-real test-netsplits test-pods workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -154,6 +154,12 @@ test-deploys: ## Run long series of joins and rolling deploys with singletons an
 test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns custom
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+
+.PHONY: test-pods
+test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh python3 -B tests/pods \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" --bundle "$(BUNDLE)" \
+	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
 # Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
 UPGRADE_FROM ?= 2f3bd68b52e855c051f0bd18b30a04d9954d5f4b

@@ -91,6 +91,7 @@ all)
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3
+    conda_environment kubectl kubernetes-client=1.34.3
     conda_environment nginx nginx=1.31.1
     conda_environment caddy caddy=2.11.2
     # conda-forge has none of these.

@@ -9,4 +9,3 @@ components:
 commonAnnotations:
   cluster-host/service: web
   cluster-host/port: "8080"
-  cluster-host/health-path: /health

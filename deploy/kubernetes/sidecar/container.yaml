@@ -20,7 +20,6 @@ spec:
         - { name: WORKLOAD, valueFrom: { fieldRef: { fieldPath: "metadata.labels['cluster-host/workload']" } } }
         - { name: SERVICE, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['cluster-host/service']" } } }
         - { name: PORT, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['cluster-host/port']" } } }
-        - { name: HEALTH_PATH, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['cluster-host/health-path']" } } }
         startupProbe:
           httpGet: { path: /healthz, port: 4445 }
           periodSeconds: 1
