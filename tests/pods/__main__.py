@@ -1,8 +1,8 @@
 """Applies deploy/kubernetes to a real Kubernetes control plane, and checks what the guide promises.
 
 etcd, the API server, the controllers, the scheduler, kube-proxy, CoreDNS and kubectl are real. The lab plays the
-kubelet (kubelet.py) and the network plugin (network.py), because those need privileges and a container registry.
-Each scenario has its own namespace, nodes and CoreDNS (cluster.py), so several can run at once.
+kubelet (nodes.py, kubelet.py) and the network plugin (network.py), because those need privileges and a container
+registry. Each scenario has its own namespace, nodes and CoreDNS (cluster.py), so several can run at once.
 
 Run it with `make test-pods`, which starts it in namespaces of its own.
 """

@@ -10,15 +10,11 @@ import time
 import traceback
 
 import network
-from control_plane import API_PORT, KUBECONFIG
+from coredns import CoreDns
 from images import APPS, REPOSITORY
-from kubelet import Pod, timestamp
-from processes import run, start, wait_for
-
-LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-
-# The kubelet's default. Kubernetes counts the 50 s until a node is unreachable from the last renewal.
-LEASE_RENEWAL_SECONDS = 10
+from kubelet import timestamp
+from nodes import Nodes
+from processes import run, wait_for
 
 
 class Cluster:
@@ -32,18 +28,12 @@ class Cluster:
         self.namespace = f"store-{number}"
         self.url = f"/api/v1/namespaces/{self.namespace}"
 
-        # The scheduler uses the three workers. The client has its own node, which never fails.
-        self.workers = [f"{self.namespace}-worker-{index}" for index in (1, 2, 3)]
-        self.client_node = f"{self.namespace}-client"
-        self.dead_nodes = set()
-
         self.ip_version = 4
         self.host_numbers = itertools.count(2)
-        self.dns_link = None
-        self.dns_server = None
+        self.nodes = Nodes(self)
+        self.dns = None
 
         self.images = {}
-        self.pods_by_uid = {}
         self.policy_lock = threading.RLock()
 
         self.figures = []
@@ -61,18 +51,15 @@ class Cluster:
         }
         self.plane.request("POST", "/api/v1/namespaces", {"metadata": metadata})
 
-        for node in [*self.workers, self.client_node]:
-            self.register(node)
-        self.in_background(self.renew_leases)
-        self.in_background(self.run_pods)
+        self.nodes.start()
         return self
 
     def __exit__(self, *_):
         self.closed.set()
-        for pod in list(self.pods_by_uid.values()):
+        for pod in self.nodes.pods():
             pod.kill()
-        if self.dns_server:
-            self.dns_server.kill()
+        if self.dns:
+            self.dns.stop()
 
         # Leave the control plane nothing to work on while the other scenarios run.
         for kind in ("deployments", "statefulsets", "replicasets"):
@@ -83,8 +70,6 @@ class Cluster:
 
         self.plane.check_servers()
         assert not self.background_errors, "\n".join(self.background_errors)
-
-    # What a user does.
 
     def kubectl(self, *arguments):
         """Runs kubectl. A warning, such as one from Pod Security, is an error."""
@@ -99,8 +84,9 @@ class Cluster:
 
     def apply(self, directory):
         """Applies a directory of deploy/kubernetes, or an overlay."""
-        if self.dns_server is None:
-            self.start_dns()
+        # By now, the scenario has chosen its IP version.
+        if self.dns is None:
+            self.dns = CoreDns(self)
 
         if self.ip_version == 6:
             # The control plane has both families and prefers IPv4. An IPv6-only one would set this by itself.
@@ -148,7 +134,7 @@ class Cluster:
     def start_client(self):
         """Starts a pod that knows nothing of cluster-host, and returns its container."""
         manifest = json.loads((APPS / "client.json").read_text())
-        manifest["spec"]["nodeName"] = self.client_node
+        manifest["spec"]["nodeName"] = self.nodes.for_client
         wait_for("the default service account", lambda: self.has_account("default"))
         self.plane.request("POST", f"{self.url}/pods", manifest)
 
@@ -158,12 +144,9 @@ class Cluster:
     def has_account(self, name):
         return any(account["metadata"]["name"] == name for account in self.get("serviceaccounts")["items"])
 
-    # What a scenario observes.
-
     def pods(self, prefix):
         """Returns the pods whose name begins like this, unless they are terminating or dead."""
-        everything = list(self.pods_by_uid.values())
-        return [pod for pod in everything if pod.name.startswith(prefix) and not pod.ending.is_set()]
+        return [pod for pod in self.nodes.pods() if pod.name.startswith(prefix) and not pod.ending.is_set()]
 
     def wait_for(self, what, condition):
         """Waits for a condition, but gives up as soon as the lab itself has failed."""
@@ -209,60 +192,6 @@ class Cluster:
         self.log(figure)
         self.figures.append(figure)
 
-    # The nodes.
-
-    def register(self, node):
-        labels = {"scenario": self.namespace, "kubernetes.io/hostname": node, "topology.kubernetes.io/zone": "a"}
-        capacity = {"cpu": "64", "memory": "256Gi", "pods": "110"}
-        ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": timestamp()}
-        manifest = {
-            "metadata": {"name": node, "labels": labels},
-            "spec": {"unschedulable": node == self.client_node},
-            "status": {"capacity": capacity, "allocatable": capacity, "conditions": [ready]},
-        }
-        self.plane.request("POST", "/api/v1/nodes", manifest)
-        self.plane.request("POST", LEASES, {"metadata": {"name": node}, "spec": {"renewTime": timestamp()}})
-
-    def renew_leases(self):
-        while not self.closed.wait(LEASE_RENEWAL_SECONDS):
-            for node in [*self.workers, self.client_node]:
-                if node not in self.dead_nodes:
-                    self.plane.request("PATCH", f"{LEASES}/{node}", {"spec": {"renewTime": timestamp()}})
-
-    def power_off(self, node):
-        """Lets a node and its pods fall silent, and returns the time at which they did."""
-        pods = [pod for pod in self.pods("") if pod.node == node]
-        self.log(f"{node} loses power, with {pods}")
-        self.dead_nodes.add(node)
-
-        moment = time.monotonic()
-        for pod in pods:
-            pod.link.go_silent()
-        for pod in pods:
-            pod.kill()
-        return moment
-
-    def run_pods(self):
-        for event in self.plane.watch(f"{self.url}/pods"):
-            if self.closed.is_set():
-                return
-
-            manifest = event["object"]
-            metadata = manifest["metadata"]
-            node = manifest["spec"].get("nodeName")
-            if node is None or node in self.dead_nodes:
-                continue
-
-            pod = self.pods_by_uid.get(metadata["uid"])
-            if pod is None:
-                pod = Pod(self, manifest)
-                self.pods_by_uid[metadata["uid"]] = pod
-                self.in_background(pod.start)
-
-            if "deletionTimestamp" in metadata and not pod.ending.is_set():
-                pod.ending.set()
-                self.in_background(pod.terminate, metadata["deletionGracePeriodSeconds"])
-
     def in_background(self, function, *arguments):
         """Runs a function in a thread. If it fails, so does the scenario."""
 
@@ -278,8 +207,6 @@ class Cluster:
     def pull(self, reference):
         return self.images.get(reference) or self.registry.pull(reference)
 
-    # The network.
-
     def new_link(self):
         return network.Link(self.number, next(self.host_numbers), self.ip_version)
 
@@ -287,27 +214,8 @@ class Cluster:
         with self.policy_lock:
             url = f"/apis/networking.k8s.io/v1/namespaces/{self.namespace}/networkpolicies"
             policies = self.plane.request("GET", url)["items"]
-            pods = [pod for pod in list(self.pods_by_uid.values()) if not pod.gone.is_set()]
+            pods = [pod for pod in self.nodes.pods() if not pod.gone.is_set()]
             network.enforce_policies(self.namespace, policies, pods)
-
-    def start_dns(self, stub_zone=""):
-        """Starts or restarts CoreDNS. It has an address like a pod's, so NetworkPolicies apply to its queries."""
-        if self.dns_server:
-            self.dns_server.kill()
-            self.dns_server.wait()
-        else:
-            self.dns_link = self.new_link()
-
-        server = f"https://{network.host_and_port(network.ROUTER[self.ip_version], API_PORT)}"
-        kubeconfig = json.loads(KUBECONFIG.read_text())
-        kubeconfig["clusters"][0]["cluster"]["server"] = server
-        (self.logs / "kubeconfig").write_text(json.dumps(kubeconfig))
-
-        corefile = (APPS / "Corefile").read_text()
-        (self.logs / "Corefile").write_text(corefile + stub_zone)
-
-        command = ["nsenter", f"--net={self.dns_link.namespace}", "coredns"]
-        self.dns_server = start(self.logs / "coredns.log", *command, cwd=self.logs, env=self.plane.environment)
 
 
 def container_patch(deployment, container):

@@ -59,7 +59,10 @@ class Registry:
 
         project = self.directory / "shop"
         shutil.copytree(APPS / "shop", project, dirs_exist_ok=True)
-        run("mix", "release", "--overwrite", cwd=project, env={**os.environ, "MIX_ENV": "prod"})
+
+        # Mix names its files in /tmp after the user ID, which is 0 in here, so they would clash with root's.
+        environment = {**os.environ, "MIX_ENV": "prod", "TMPDIR": "/run"}
+        run("mix", "release", "--overwrite", cwd=project, env=environment)
         return project / "_build/prod/rel/shop"
 
     def elixir_image(self, runtime_config):

@@ -77,7 +77,7 @@ class Pod:
         domain = f"{self.cluster.namespace}.svc.cluster.local"
         resolver = [
             f"search {domain} svc.cluster.local cluster.local",
-            f"nameserver {self.cluster.dns_link.address}",
+            f"nameserver {self.cluster.dns.link.address}",
             "options ndots:5",
         ]
         (self.directory / "resolv.conf").write_text("\n".join(resolver) + "\n")

@@ -15,6 +15,9 @@ def quick_start_forms_a_cluster_next_to_another_application(cluster):
     shop_pods = deploy(cluster)
     wait_for_mesh(cluster, shop_pods)
 
+    # Without this file, a restart of the daemon would make the pod prove again that it can join.
+    assert (shop_pods[0].volume("tmp") / "cluster_host/was-ready").exists()
+
     # As in the guide. It needs a port of its own next to the node's.
     output = run(*shop_pods[0].applications[0].command("/app/bin/shop", "rpc", "IO.inspect(Node.list())"))
     assert all(f"shop@{pod.address}" in output for pod in shop_pods[1:]), output
@@ -72,7 +75,7 @@ def rollout_with_another_cookie_stops_unless_it_is_a_new_cluster(cluster):
     with Traffic(cluster.start_client(), HTTP_PORT, "shop") as traffic:
         cluster.set_secret("shop", "cookie")
         cluster.kubectl("rollout", "restart", "deployment/shop")
-        assert_rollout_stops(cluster, "shop", old_pods, "peer")
+        assert_rollout_stops(cluster, "shop", old_pods, "serving peers")
         wait_for_mesh(cluster, old_pods)
 
         guide = (REPOSITORY / "docs/guides/kubernetes.md").read_text()

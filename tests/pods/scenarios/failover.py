@@ -4,7 +4,8 @@ import json
 import time
 
 from cluster import container_patch
-from processes import run, start
+from processes import holds, run, start
+from scenarios.rollouts import PROBE_PORT, STUCK_SECONDS
 from traffic import Traffic
 
 HTTP_PORT = 8080
@@ -60,6 +61,27 @@ def losing_a_watcher_fails_no_lookup_but_losing_both_does(cluster):
     assert not traffic.failures(SERVICE)
 
 
+def update_to_a_watcher_that_reaches_nobody_stops(cluster):
+    client, name = deploy(cluster)
+    [first] = cluster.pods("watcher-0")
+    [second] = cluster.pods("watcher-1")
+
+    with Traffic(client, HTTP_PORT, name) as traffic:
+        # The sidecars ignore a daemon of another cluster, just like one with another secret.
+        cluster.edit("failover/cluster.toml", 'cluster = "${POD_NAMESPACE}"', 'cluster = "another"')
+        cluster.apply("failover")
+
+        cluster.wait_for("the second watcher to stop", second.gone.is_set)
+        [successor] = cluster.wait_for("its successor", lambda: cluster.pods("watcher-1"))
+        cluster.wait_for("its probe to fail", lambda: successor.http_get(PROBE_PORT, "/ready")[0] == 503)
+
+        def is_stuck():
+            return not successor.is_ready and not first.ending.is_set()
+
+        holds("the first watcher stays, and the new one isn't ready", is_stuck, STUCK_SECONDS)
+    traffic.assert_no_failures()
+
+
 def rolling_update_fails_no_more_requests_than_with_a_service(cluster):
     client, name = deploy(cluster)
     old_pods = cluster.pods("web")
@@ -100,8 +122,9 @@ def blue_green_switch_is_as_fast_as_with_a_service(cluster):
 
     with Traffic(cluster.start_client(), HTTP_PORT, SERVICE, name) as traffic:
         for old, new in [("blue", "green"), ("green", "blue")]:
-            cluster.kubectl("set", "selector", "service", SERVICE, f"app=web,color={new}")
+            selector = {"spec": {"selector": {"color": new}}}
             switched = time.monotonic()
+            cluster.plane.request("PATCH", f"{cluster.url}/services/{SERVICE}", selector)
             for host in traffic.hosts:
                 traffic.wait_for_answers(host, cluster.pods(f"web-{new}"))
 
@@ -163,6 +186,7 @@ SCENARIOS = [
     power_loss_ends_ten_times_sooner_than_with_a_service,
     losing_a_watchers_node_fails_no_lookup,
     losing_a_watcher_fails_no_lookup_but_losing_both_does,
+    update_to_a_watcher_that_reaches_nobody_stops,
     rolling_update_fails_no_more_requests_than_with_a_service,
     rolling_update_works_with_ipv6,
     blue_green_switch_is_as_fast_as_with_a_service,
@@ -184,7 +208,7 @@ def deploy(cluster, directory="sidecar-example", replicas=3):
 def deploy_watchers(cluster):
     cluster.apply("failover")
     stub_zone = run(cluster.manifests / "failover/stub-zone.sh", cluster.namespace, env=cluster.plane.environment)
-    cluster.start_dns(stub_zone)
+    cluster.dns.add_stub_zone(stub_zone)
     cluster.wait_for_pods("watcher", 2)
     return dns_name(cluster, "web")
 
@@ -202,7 +226,7 @@ def measure_power_loss(cluster, client, name, victim):
         for host in traffic.hosts:
             traffic.wait_for_answers(host, [victim])
 
-        power_lost = cluster.power_off(victim.node)
+        power_lost = cluster.nodes.power_off(victim.node)
         cluster.wait_for("Kubernetes to notice the dead node", kubernetes_has_noticed)
         traffic.wait_for_more(30)
 
@@ -236,8 +260,11 @@ def compare_failures(traffic, name):
         traffic.cluster.report(traffic.summary(host))
 
     # A control that fails too would excuse anything.
-    assert len(traffic.failures(SERVICE)) <= EXTRA_FAILURES_MAX, traffic.failures(SERVICE)[:5]
-    assert len(traffic.failures(name)) <= len(traffic.failures(SERVICE)) + EXTRA_FAILURES_MAX, traffic.failures(name)[:5]
+    control = traffic.failures(SERVICE)
+    assert len(control) <= EXTRA_FAILURES_MAX, control[:5]
+
+    ours = traffic.failures(name)
+    assert len(ours) <= len(control) + EXTRA_FAILURES_MAX, ours[:5]
 
 
 def last_answer(traffic, host, prefix):

@@ -41,7 +41,7 @@ def rollout_behind_a_blocking_network_policy_stops(cluster):
         without_detector = json.dumps([{"op": "remove", "path": "/spec/ingress/1"}])
         cluster.kubectl("patch", "networkpolicy", "web", "--type=json", "--patch", without_detector)
         cluster.kubectl("rollout", "restart", "deployment/web")
-        assert_rollout_stops(cluster, "web", old_pods, "peer")
+        assert_rollout_stops(cluster, "web", old_pods, "serving peers")
 
         # With the shipped policy back, the rollout continues by itself.
         cluster.apply("sidecar-example")
