@@ -1,5 +1,5 @@
 # Each watcher has its own Service, so that CoreDNS can tell them apart and ask the other one. Behind a shared
-# Service, kube-proxy would keep sending queries to a dead node for most of a minute.
+# Service, each retry could go to the dead node again, because kube-proxy uses it for most of a minute.
 apiVersion: v1
 kind: Service
 metadata:
