@@ -42,8 +42,11 @@ def losing_a_watcher_fails_no_lookup_but_losing_both_does(cluster):
     with Traffic(client, HTTP_PORT, name) as traffic:
         for watcher in cluster.pods("watcher"):
             [container] = watcher.applications
-            container.kill()
-            cluster.wait_for(f"{watcher} to restart", lambda: container.starts == 2 and watcher.is_ready)
+
+            # Retries could hide the first restart, which is quick. The kubelet delays the second one by 10 s.
+            for starts in (2, 3):
+                container.kill()
+                cluster.wait_for(f"{watcher} to restart", lambda: container.starts == starts and watcher.is_ready)
             traffic.wait_for_more(30)
 
         cluster.roll("statefulset", "watcher")
