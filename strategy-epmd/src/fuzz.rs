@@ -11,11 +11,10 @@ use tokio::io::{join, sink};
 use crate::{
     dist::{
         frame::{Frame, Frames},
-        handshake::{self, Admission, Hello, Length, Name},
-        handshake_message::Status,
+        handshake::{self, Hello, Length, Name},
         responder, term,
     },
-    epmd::message::{parse_names_response, parse_port_response, parse_registration_response},
+    epmd::message::{parse_names_response, parse_port_response},
 };
 
 /// Decodes the input as the frames of a connection, and as a term that is then encoded again.
@@ -38,14 +37,10 @@ pub fn erlang_term(input: &[u8]) {
 
 /// Decodes the input as each response of epmd.
 pub fn epmd(input: &[u8]) {
-    drop(black_box((
-        parse_port_response(input),
-        parse_registration_response(input),
-        parse_names_response(input),
-    )));
+    drop(black_box((parse_port_response(input), parse_names_response(input))));
 }
 
-/// Runs the handshake in each role. The input is all that the other node sends.
+/// Runs the handshake in each form. The input is all that the other node sends.
 pub fn handshake(input: &[u8]) {
     let (name, creation, cookie) = ("me@host", 1, b"cookie");
     let stream = || join(input, sink());
@@ -54,10 +49,6 @@ pub fn handshake(input: &[u8]) {
         for length in [Length::Two, Length::Four] {
             let hello = Hello { name: Name::Static { name, creation }, cookie };
             drop(handshake::initiate(&mut stream(), length, hello, None).await);
-            for status in [Status::Ok, Status::Alive] {
-                let admit = |_name: &str| Admission::Accepted(status);
-                drop(handshake::respond(&mut stream(), length, (name, creation), cookie, admit).await);
-            }
         }
     });
     let poll = roles.poll(&mut Context::from_waker(Waker::noop()));

@@ -46,7 +46,7 @@ The options of a topology except `strategy` may be left out. `connect` selects t
 
 | `connect =` | A connection is |
 |---|---|
-| `"erlang"` (default) | an Erlang distribution connection of the BEAM node next to the daemon. In the mode `standalone`, the daemon makes it itself: [Erlang](../guides/erlang.md) |
+| `"erlang"` (default) | an Erlang distribution connection of the BEAM node next to the daemon. See [Erlang](../guides/erlang.md) |
 | `{ tcp = { port = 9000 } }` | a port of your service that accepts TCP connections |
 | `{ exec = { connect = […], disconnect = […], list = […] } }` | made by your commands |
 | `"none"` (default with `service`) | not made: a node is up while it answers the failure detector or sends heartbeats. Without the detector, being listed is enough |

@@ -11,7 +11,7 @@ use cluster_sdk::{Check, LocalNode, NodeName};
 use tokio::time::sleep;
 
 use super::{
-    config::{ErlangConfig, Mode, NodeChoice},
+    config::{ErlangConfig, NodeChoice},
     cookie::{Cookie, CookieWithSource},
     probe::{list, mismatch, probe_name},
 };
@@ -47,7 +47,7 @@ struct NodeCheck<'a> {
     is_own: bool,
 }
 
-/// Checks what all connections need: the cookie and, with `mode = "sidecar"`, the local BEAM node.
+/// Checks what all connections need: the cookie and the local BEAM node.
 pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Vec<Check> {
     let (mut checks, cookie) = check_cookie(config);
     if let Some(warning) = config.tls.as_ref().and_then(TlsConfig::keyfile_exposed) {
@@ -57,9 +57,9 @@ pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Ve
         checks.extend(check_epmd(config).await);
         return checks;
     };
-    match (config.mode, cookie) {
-        (Mode::Sidecar, Some(cookie)) => checks.extend(node_check(config, &own, &own, cookie).run().await),
-        (Mode::Standalone, _) | (Mode::Sidecar, None) => checks.extend(check_epmd(config).await),
+    match cookie {
+        Some(cookie) => checks.extend(node_check(config, &own, &own, cookie).run().await),
+        None => checks.extend(check_epmd(config).await),
     }
     checks
 }
@@ -149,7 +149,7 @@ fn epmd_check(error: &EpmdError, node: &dyn fmt::Display, epmd: &EpmdClient) -> 
         EpmdError::Malformed { .. } => {
             "set epmd_port to the port where epmd listens (ERL_EPMD_PORT of the node)".to_owned()
         }
-        EpmdError::NotRegistered { .. } | EpmdError::NameTaken { .. } | EpmdError::BadName { .. } => {
+        EpmdError::NotRegistered { .. } | EpmdError::BadName { .. } => {
             format!("start {node} with this name")
         }
     };
@@ -322,8 +322,7 @@ impl NodeCheck<'_> {
                 "handshake",
                 format!("read the log of {node}; if it runs with -proto_dist inet_tls, set the tls options"),
             ),
-            HandshakeError::Alive(_)
-            | HandshakeError::Flags(_)
+            HandshakeError::Flags(_)
             | HandshakeError::Message(_)
             | HandshakeError::TooLong(_)
             | HandshakeError::Unexpected

@@ -1,8 +1,7 @@
-//! Connector `erlang`.
+//! The connector `erlang`. It asks the local BEAM node to open and close connections, which belong to that node.
 //!
 //! ```text
-//! sidecar      cluster-host == hidden connection ==> the local BEAM node == its own connections ==> other BEAM nodes
-//! standalone   cluster-host == hidden connections ==> BEAM nodes, and other instances of cluster-host
+//! cluster-host == hidden connection ==> the local BEAM node == its own connections ==> other BEAM nodes
 //! ```
 
 mod config;
@@ -10,24 +9,17 @@ mod cookie;
 mod doctor;
 mod probe;
 mod sidecar;
-mod standalone;
 
 use cluster_sdk::{
     Check, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Result,
 };
 
-pub use self::config::{DisconnectLive, ErlangConfig, Mode, NodeChoice, OnStop};
-use self::{sidecar::Sidecar, standalone::Standalone};
+pub use self::config::{DisconnectLive, ErlangConfig, NodeChoice, OnStop};
+use self::sidecar::Sidecar;
 
-/// Connector `erlang`.
+/// The connector `erlang`.
 #[derive(Debug)]
-pub struct Erlang(ActiveMode);
-
-#[derive(Debug)]
-enum ActiveMode {
-    Sidecar(Sidecar),
-    Standalone(Standalone),
-}
+pub struct Erlang(Sidecar);
 
 impl Connector for Erlang {
     const NAME: &'static str = "erlang";
@@ -40,31 +32,19 @@ impl Connector for Erlang {
     }
 
     async fn start(config: ErlangConfig, ctx: ConnectorContext) -> Result<Self> {
-        Ok(Self(match config.mode {
-            Mode::Sidecar => ActiveMode::Sidecar(Sidecar::start(config, ctx)),
-            Mode::Standalone => ActiveMode::Standalone(Standalone::start(config, ctx)?),
-        }))
+        Ok(Self(Sidecar::start(config, ctx)))
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
-        match &self.0 {
-            ActiveMode::Sidecar(sidecar) => sidecar.connect(node.name()).await,
-            ActiveMode::Standalone(standalone) => standalone.connect(node.name()).await,
-        }
+        self.0.connect(node.name()).await
     }
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
-        match &self.0 {
-            ActiveMode::Sidecar(sidecar) => sidecar.disconnect(node).await,
-            ActiveMode::Standalone(standalone) => standalone.disconnect(node),
-        }
+        self.0.disconnect(node).await
     }
 
     async fn list(&self) -> Result<Option<Vec<NodeName>>> {
-        match &self.0 {
-            ActiveMode::Sidecar(sidecar) => sidecar.list().await.map(Some),
-            ActiveMode::Standalone(standalone) => Ok(Some(standalone.list())),
-        }
+        self.0.list().await.map(Some)
     }
 
     async fn diagnose(config: &ErlangConfig, node: Option<&Node>, local: &LocalNode) -> Vec<Check> {
@@ -75,9 +55,6 @@ impl Connector for Erlang {
     }
 
     async fn stop(&self) {
-        match &self.0 {
-            ActiveMode::Sidecar(sidecar) => sidecar.stop().await,
-            ActiveMode::Standalone(standalone) => standalone.stop(),
-        }
+        self.0.stop().await;
     }
 }

@@ -1,5 +1,4 @@
-//! Mode `sidecar`: the local BEAM node has the connections, and opens and closes them at the request of
-//! `cluster-host`.
+//! Stays attached to the local BEAM node, and passes the daemon's requests on to it.
 
 mod attach;
 mod connected_nodes;
@@ -35,7 +34,7 @@ const ATTACH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap
 /// Wait between two attempts that the node writes to its log.
 const LOGGED_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), cap: Duration::from_secs(30) };
 
-/// Connector in this mode.
+/// The running connector.
 pub(super) struct Sidecar {
     shared: Rc<SidecarState>,
     task: AbortHandle,

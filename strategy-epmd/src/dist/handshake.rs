@@ -77,9 +77,6 @@ pub(crate) enum HandshakeError {
     /// The other node connects to this node itself, or has the same name.
     #[error("the node uses a connection that it opened itself")]
     Nok,
-    /// The other node has a connection to another node with this name.
-    #[error("the node has a live connection to another node named {0}")]
-    Alive(String),
     /// Another node answered.
     #[error("another node answered: {found}")]
     OtherNode { found: String },
@@ -100,16 +97,6 @@ pub(crate) enum HandshakeError {
     Closed,
     #[error("the connection failed during the handshake: {}", .0.kind())]
     Io(io::Error),
-}
-
-/// Decision about a node that connects to this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Admission {
-    /// The node is accepted with `ok`, `ok_simultaneous` or `alive`. After `alive`, the node reports whether
-    /// its older connection is dead.
-    Accepted(Status),
-    /// The node is refused with `nok` or `not_allowed`.
-    Refused(Status),
 }
 
 /// Performs the handshake as the connecting node. `expected` is the required name of the other node, or
@@ -190,64 +177,6 @@ where
         Message::Challenge { flags, .. } => Ok(flags),
         _ => Err(HandshakeError::Unexpected),
     }
-}
-
-/// Performs the handshake as the accepting node. `admit` decides about the name of the other node.
-///
-/// # Errors
-/// [`HandshakeError`].
-pub(crate) async fn respond<S>(
-    stream: &mut S,
-    length: Length,
-    (own_name, own_creation): (&str, u32),
-    cookie: &[u8],
-    admit: impl FnOnce(&str) -> Admission,
-) -> Result<Peer, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let mut messages = Messages { stream, length };
-    let Message::Name { flags, creation, name } = Message::decode_name(&messages.receive().await?)? else {
-        return Err(HandshakeError::Unexpected);
-    };
-    let admission = if flags.has(Flags::NAME_ME) {
-        // Only full nodes assign names.
-        Admission::Refused(Status::NotAllowed)
-    } else {
-        check_flags(flags)?;
-        admit(&name)
-    };
-    let status = match admission {
-        Admission::Accepted(status) => status,
-        Admission::Refused(status) => {
-            messages.send(&Message::Status(status.clone())).await?;
-            return Err(if status == Status::Nok { HandshakeError::Nok } else { HandshakeError::NotAllowed });
-        }
-    };
-    messages.send(&Message::Status(status.clone())).await?;
-    if status == Status::Alive {
-        match Message::decode(&messages.receive().await?)? {
-            Message::Status(Status::IsDead(true)) => {}
-            Message::Status(Status::IsDead(false)) => return Err(HandshakeError::Alive(name)),
-            _ => return Err(HandshakeError::Unexpected),
-        }
-    }
-    let challenge_sent = random()?;
-    let challenge = Message::Challenge {
-        flags: Flags::OURS,
-        challenge: challenge_sent,
-        creation: own_creation,
-        name: own_name.to_owned(),
-    };
-    messages.send(&challenge).await?;
-    let Message::Reply { challenge, digest } = Message::decode(&messages.receive().await?)? else {
-        return Err(HandshakeError::Unexpected);
-    };
-    if !is_equal(&digest, &proof(cookie, challenge_sent)) {
-        return Err(HandshakeError::PeerCookieMismatch);
-    }
-    messages.send(&Message::Ack { digest: proof(cookie, challenge) }).await?;
-    Ok(Peer { name, creation, flags, own_name: own_name.to_owned(), own_creation })
 }
 
 fn check_flags(flags: Flags) -> Result<(), HandshakeError> {

@@ -127,18 +127,6 @@ impl Message {
         bytes
     }
 
-    /// Decodes the first message, which the connecting node sends.
-    pub(crate) fn decode_name(bytes: &[u8]) -> Result<Self, HandshakeMessageError> {
-        let mut bytes = ByteReader::new(bytes);
-        match bytes.u8()? {
-            b'N' => {}
-            b'n' => return Err(HandshakeMessageError::TooOld),
-            other => return Err(HandshakeMessageError::Unknown(other)),
-        }
-        let (flags, creation) = (Flags(bytes.u64()?), bytes.u32()?);
-        Ok(Self::Name { flags, creation, name: take_name(&mut bytes)? })
-    }
-
     /// Decodes the challenge. It begins with the same byte as the first message.
     pub(crate) fn decode_challenge(bytes: &[u8]) -> Result<Self, HandshakeMessageError> {
         let mut bytes = ByteReader::new(bytes);

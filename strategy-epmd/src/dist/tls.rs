@@ -1,7 +1,7 @@
 //! TLS for the Erlang distribution, compatible with BEAM nodes that run with `-proto_dist inet_tls`.
 //!
 //! ```text
-//! TcpStream ── connect / accept ──► TlsStream ── handshake, connection
+//! TcpStream ── connect ──► TlsStream ── handshake, connection
 //! ```
 //!
 //! The messages are the same as without TLS, with one difference: **each handshake message has a length of
@@ -24,30 +24,28 @@ use std::{
 
 use cluster_sdk::{ConfigError, Reason, Secret, tls::LenientVerifier};
 use rustls::{
-    ClientConfig, ServerConfig, SupportedProtocolVersion,
+    ClientConfig, SupportedProtocolVersion,
     client::Resumption,
-    crypto::{CryptoProvider, ring},
+    crypto::ring,
     pki_types::ServerName,
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
     version::{TLS12, TLS13},
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{TlsConnector, TlsStream};
 
 pub(crate) use self::error::TlsError;
 use self::files::Identity;
 
 /// TLS settings for connections to BEAM nodes that run with `-proto_dist inet_tls`. The options have the
-/// names of those in the `ssl_dist_optfile` of such a node. One table replaces its `client` and `server`
-/// lists.
+/// names of those in the `ssl_dist_optfile` of such a node. They correspond to its `client` list.
 ///
 /// The files are in PEM format, and are read again for each connection. Certificates need version 3,
 /// CA:FALSE, and the name of the node as a subject alternative name; the common name is ignored. The
 /// self-signed certificate of `openssl req -x509` is a CA certificate: use it as `cacertfile`, not as
-/// `certfile`. If a certificate has extended key usages, it needs clientAuth to open connections and
-/// serverAuth to accept them. A BEAM node does both. Revocation lists are not used.
+/// `certfile`. If a certificate has extended key usages, the daemon's needs clientAuth, and that of
+/// a BEAM node needs serverAuth too. Revocation lists are not used.
 ///
 /// If the host part of node names is an IP address, and all nodes verify certificates, each certificate needs
 /// both `IP:10.0.0.7` and `DNS:10.0.0.7`: `cluster-host` compares the IP entry, and a BEAM node of OTP 25 the
@@ -56,8 +54,8 @@ use self::files::Identity;
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TlsConfig {
-    /// Certificate of `cluster-host`, followed by the intermediate CA certificates. Required with `mode =
-    /// "standalone"`, or if other nodes set `fail_if_no_peer_cert`.
+    /// Certificate of `cluster-host`, followed by the intermediate CA certificates. Required if other
+    /// nodes set `fail_if_no_peer_cert`.
     certfile: Option<PathBuf>,
     /// Private key of the certificate, not encrypted. Default: the key in `certfile`.
     keyfile: Option<PathBuf>,
@@ -66,14 +64,11 @@ pub(crate) struct TlsConfig {
     cacertfile: Option<PathBuf>,
     /// Verification of other nodes: `verify_peer` or `verify_none`. With `verify_none`, connections are
     /// encrypted, but an attacker on the network can impersonate a node and read and change all traffic. The
-    /// cookie does not protect the connection. Incoming connections then need no certificate, and
+    /// cookie does not protect the connection. Then
     /// `cacertfile` has no effect. `verify_none` is the default of BEAM nodes up to OTP 25. Default
     /// `verify_peer`.
     #[serde(default)]
     verify: Verify,
-    /// Whether a node that connects to `cluster-host` must have a certificate. Default: true with
-    /// `verify_peer`, while BEAM nodes accept connections without a certificate by default.
-    fail_if_no_peer_cert: Option<bool>,
     /// Name that the certificate of another node must contain, instead of the host part of its node name.
     /// `false` disables the check, like `disable` in BEAM nodes: then each node with a certificate of these
     /// CAs can impersonate any other node.
@@ -142,17 +137,8 @@ pub(crate) async fn connect(
     connected.map(TlsStream::Client).map_err(|err| config.handshake_error(err))
 }
 
-/// Starts TLS on a connection that the other node opened. The caller must set a time limit.
-///
-/// # Errors
-/// [`TlsError`]. The connection is closed.
-pub(crate) async fn accept(config: &TlsConfig, stream: TcpStream) -> Result<TlsStream<TcpStream>, TlsError> {
-    let acceptor = TlsAcceptor::from(Arc::new(config.server()?));
-    acceptor.accept(stream).await.map(TlsStream::Server).map_err(|err| config.handshake_error(err))
-}
-
 impl TlsConfig {
-    /// Returns the errors of settings for outgoing connections.
+    /// Returns the errors in the settings.
     pub(crate) fn validate(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
@@ -161,9 +147,6 @@ impl TlsConfig {
                 "cacertfile",
                 "is required with verify_peer; set the PEM file with the trusted CA certificates",
             );
-        }
-        if self.verify == Verify::None && self.fail_if_no_peer_cert == Some(true) {
-            error("fail_if_no_peer_cert", "has no effect with verify_none; set verify = \"verify_peer\"");
         }
         if self.keyfile.is_some() && self.certfile.is_none() {
             error("certfile", "is required with keyfile; set the file with the certificate");
@@ -184,19 +167,6 @@ impl TlsConfig {
                 "password",
                 "is not supported; decrypt the key with 'openssl pkey -in KEYFILE -out PLAIN', and set the mode 0400",
             );
-        }
-        errors
-    }
-
-    /// Returns the errors of settings for outgoing and incoming connections.
-    pub(crate) fn validate_to_accept(&self) -> Vec<ConfigError> {
-        let mut errors = self.validate();
-        // If a keyfile is set, `validate` has already returned this error.
-        if self.certfile.is_none() && self.keyfile.is_none() {
-            errors.push(ConfigError::new(
-                "certfile",
-                "is required, because other nodes connect to cluster-host",
-            ));
         }
         errors
     }
@@ -286,38 +256,6 @@ impl TlsConfig {
         // Each configuration is used for one connection, so there is nothing to resume.
         config.resumption = Resumption::disabled();
         Ok(config)
-    }
-
-    fn server(&self) -> Result<ServerConfig, TlsError> {
-        let Some(Identity { chain, key, files }) = self.identity()? else {
-            return Err(TlsError::NoCertfile);
-        };
-        let provider = Arc::new(ring::default_provider());
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&self.protocol_versions())
-            .map_err(TlsError::Setup)?;
-        let builder = match self.verify {
-            Verify::Peer => builder.with_client_cert_verifier(self.client_verifier(provider)?),
-            Verify::None => builder.with_no_client_auth(),
-        };
-        let mut config = builder.with_single_cert(chain, key).map_err(|err| files.error(err))?;
-        // Like for the client: the configuration is used for one connection.
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        Ok(config)
-    }
-
-    fn client_verifier(
-        &self,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(self.authorities()?.roots), provider);
-        let builder = match self.fail_if_no_peer_cert {
-            Some(false) => builder.allow_unauthenticated(),
-            Some(true) | None => builder,
-        };
-        builder.build().map_err(|err| TlsError::Setup(rustls::Error::General(err.to_string())))
     }
 
     fn authorities(&self) -> Result<files::Authorities, TlsError> {

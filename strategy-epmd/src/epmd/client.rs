@@ -88,14 +88,6 @@ pub(crate) enum EpmdError {
         /// Address of epmd.
         at: String,
     },
-    /// Another node has registered this name. After the end of a node, epmd soon removes the name.
-    #[error("the name {alive} is already registered at epmd on {at}")]
-    NameTaken {
-        /// Name without the host.
-        alive: String,
-        /// Address of epmd.
-        at: String,
-    },
     /// epmd closed the connection. It does this for requests that it does not permit, such as a registration
     /// from another machine.
     #[error("epmd on {at} closed the connection without an answer")]
@@ -138,8 +130,6 @@ pub(super) struct Response<T> {
     pub(super) value: T,
     /// Address that sent the response.
     pub(super) address: IpAddr,
-    /// Open connection.
-    pub(super) stream: TcpStream,
 }
 
 /// Request, with the parser for its response.
@@ -196,7 +186,7 @@ impl EpmdClient {
             PortResponse::Registered(_) => Err(self.malformed(EpmdMessageError::OtherName)),
             PortResponse::NotRegistered => Err(self.not_registered(alive)),
         };
-        let Response { value, address, .. } = self.request(&request, within, check).await?;
+        let Response { value, address } = self.request(&request, within, check).await?;
         match value {
             PortResponse::Registered(node) => {
                 let (highest, lowest) = (node.highest, node.lowest);
@@ -223,7 +213,7 @@ impl EpmdClient {
             response_bytes_max: NAMES_BYTES_MAX,
             parse: |bytes, is_end| if is_end { parse_names_response(bytes).map(Some) } else { Ok(None) },
         };
-        let Response { value, address, .. } = self.request(&request, within, |_| Ok(())).await?;
+        let Response { value, address } = self.request(&request, within, |_| Ok(())).await?;
         Ok((value, address))
     }
 
@@ -290,7 +280,7 @@ impl EpmdClient {
                 return Err(self.malformed(EpmdMessageError::TooLong(request.response_bytes_max)));
             }
             match (request.parse)(&bytes, is_end) {
-                Ok(Some(value)) => return Ok(Response { value, address: address.ip(), stream }),
+                Ok(Some(value)) => return Ok(Response { value, address: address.ip() }),
                 Ok(None) if is_end => return Err(self.malformed(EpmdMessageError::Truncated)),
                 Ok(None) => {}
                 Err(what) => return Err(self.malformed(what)),
@@ -325,7 +315,7 @@ impl EpmdError {
             Self::Timeout { .. } => 2,
             Self::Io { .. } | Self::Closed { .. } => 3,
             Self::Malformed { .. } | Self::BadName { .. } => 4,
-            Self::NotRegistered { .. } | Self::NameTaken { .. } => 5,
+            Self::NotRegistered { .. } => 5,
         }
     }
 }

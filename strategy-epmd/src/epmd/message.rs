@@ -6,9 +6,6 @@
 //!   119 RESULT                              RESULT is not 0: the name is not registered
 //! length (u16) 110                          NAMES_REQ: list all nodes
 //!   port of epmd (u32) "name NAME at port PORT\n" …, until the connection ends
-//! length (u16) 120 port (u16) kind 0 highest (u16) lowest (u16) length (u16) NAME 0 (u16)    ALIVE2_REQ: register a node
-//!   118 RESULT creation (u32)               ALIVE2_X_RESP, if `highest` is 6; RESULT is not 0: the name is taken
-//!   121 RESULT creation (u16)               ALIVE2_RESP, of an epmd before OTP 23
 //! ```
 //!
 //! Requests begin with their length, responses do not. So each parser receives all bytes that have arrived,
@@ -26,20 +23,11 @@ pub(crate) const NAMES_BYTES_MAX: usize = 1 << 20;
 pub(crate) const RESPONSE_BYTES_MAX: usize = 2 * (1 << 16) + 14;
 /// Maximum number of characters of an invalid line in an error.
 const LINE_CHARS_MAX: usize = 80;
-/// Highest supported version of the distribution protocol, which is that of OTP 23 and later.
-const VERSION_HIGHEST: u16 = 6;
-/// Lowest version that is registered. OTP 25 registers 5 too.
-const VERSION_LOWEST: u16 = 5;
-/// Code for TCP over IPv4 or IPv6.
-const PROTOCOL: u8 = 0;
 
 /// First byte of a message.
 mod tag {
     pub(super) const NAMES_REQ: u8 = 110;
-    pub(super) const ALIVE2_X_RESP: u8 = 118;
     pub(super) const PORT2_RESP: u8 = 119;
-    pub(super) const ALIVE2_REQ: u8 = 120;
-    pub(super) const ALIVE2_RESP: u8 = 121;
     pub(super) const PORT_PLEASE2_REQ: u8 = 122;
 }
 
@@ -76,18 +64,6 @@ pub(crate) struct Registered {
     pub(crate) lowest: u16,
     /// Name in the response, which must be the name of the request.
     pub(crate) alive: Vec<u8>,
-}
-
-/// Response to `ALIVE2_REQ`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RegistrationResponse {
-    /// Another node has this name.
-    Taken,
-    /// The node is registered as long as the connection is open.
-    Registered {
-        /// Number that differs from that of the previous node with this name.
-        creation: u32,
-    },
 }
 
 /// One node in the response to `NAMES_REQ`.
@@ -135,24 +111,6 @@ pub(crate) fn encode_names_request() -> Vec<u8> {
     with_length(&[tag::NAMES_REQ])
 }
 
-/// Encodes `ALIVE2_REQ`.
-pub(crate) fn encode_registration_request(
-    alive: &str,
-    port: u16,
-    kind: NodeKind,
-) -> Result<Vec<u8>, EpmdMessageError> {
-    check_name(alive)?;
-    let mut body = vec![tag::ALIVE2_REQ];
-    body.extend_from_slice(&port.to_be_bytes());
-    body.extend_from_slice(&[kind.into(), PROTOCOL]);
-    body.extend_from_slice(&VERSION_HIGHEST.to_be_bytes());
-    body.extend_from_slice(&VERSION_LOWEST.to_be_bytes());
-    body.extend_from_slice(&length(alive.as_bytes()));
-    body.extend_from_slice(alive.as_bytes());
-    body.extend_from_slice(&length(&[]));
-    Ok(with_length(&body))
-}
-
 /// Parses `PORT2_RESP`.
 pub(crate) fn parse_port_response(bytes: &[u8]) -> Result<Option<PortResponse>, EpmdMessageError> {
     match bytes {
@@ -163,22 +121,6 @@ pub(crate) fn parse_port_response(bytes: &[u8]) -> Result<Option<PortResponse>, 
         [tag::PORT2_RESP, ..] => Ok(Some(PortResponse::NotRegistered)),
         [other, ..] => Err(EpmdMessageError::UnexpectedTag(*other)),
     }
-}
-
-/// Parses `ALIVE2_RESP` or `ALIVE2_X_RESP`.
-pub(crate) fn parse_registration_response(
-    bytes: &[u8],
-) -> Result<Option<RegistrationResponse>, EpmdMessageError> {
-    let (result, creation) = match bytes {
-        [] | [tag::ALIVE2_RESP | tag::ALIVE2_X_RESP] => return Ok(None),
-        [tag::ALIVE2_X_RESP, result, rest @ ..] => (*result, ByteReader::new(rest).u32().ok()),
-        [tag::ALIVE2_RESP, result, rest @ ..] => (*result, ByteReader::new(rest).u16().ok().map(u32::from)),
-        [other, ..] => return Err(EpmdMessageError::UnexpectedTag(*other)),
-    };
-    Ok(match result {
-        0 => creation.map(|creation| RegistrationResponse::Registered { creation }),
-        _ => Some(RegistrationResponse::Taken),
-    })
 }
 
 /// Parses the part after the result in `PORT2_RESP`.
@@ -246,16 +188,6 @@ impl From<u8> for NodeKind {
             b'M' => Self::Visible,
             b'H' => Self::Hidden,
             other => Self::Other(other),
-        }
-    }
-}
-
-impl From<NodeKind> for u8 {
-    fn from(kind: NodeKind) -> Self {
-        match kind {
-            NodeKind::Visible => b'M',
-            NodeKind::Hidden => b'H',
-            NodeKind::Other(byte) => byte,
         }
     }
 }

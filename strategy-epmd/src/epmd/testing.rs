@@ -1,10 +1,11 @@
 //! Real epmd for tests.
 
-use std::{net::TcpStream, time::Duration};
+use std::{io, net::TcpStream, time::Duration};
 
 use test_support::{DEADLINE, Process, free_port, tied};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{EpmdClient, EpmdError, NodeKind, Registration};
+use super::{EpmdClient, NodeKind};
 
 /// Time limit for a response.
 pub(crate) const TIMEOUT: Duration = DEADLINE;
@@ -37,9 +38,25 @@ impl RealEpmd {
         EpmdClient::local(self.port)
     }
 
-    /// Registers a node of this kind.
-    pub(crate) async fn register(&self, alive: &str, kind: NodeKind) -> Result<Registration, EpmdError> {
-        Registration::register(&self.client(), alive, REGISTERED_PORT, kind, TIMEOUT).await
+    /// Registers a node with `ALIVE2_REQ`. The registration lasts as long as the returned connection.
+    pub(crate) async fn register(&self, alive: &str, kind: NodeKind) -> io::Result<tokio::net::TcpStream> {
+        let mut request = vec![120];
+        request.extend(REGISTERED_PORT.to_be_bytes());
+        request.push(if kind == NodeKind::Hidden { b'H' } else { b'M' });
+        // TCP, and the protocol versions from 6 down to 5.
+        request.extend([0, 0, 6, 0, 5]);
+        request.extend(u16::try_from(alive.len()).unwrap().to_be_bytes());
+        request.extend(alive.as_bytes());
+        // No extra data.
+        request.extend([0, 0]);
+
+        let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await?;
+        stream.write_u16(u16::try_from(request.len()).unwrap()).await?;
+        stream.write_all(&request).await?;
+        let mut response = [0; 6];
+        stream.read_exact(&mut response).await?;
+        assert_eq!(response[1], 0, "epmd refused the name {alive}");
+        Ok(stream)
     }
 
     /// Kills the process.

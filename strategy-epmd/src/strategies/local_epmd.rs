@@ -24,8 +24,8 @@ pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub struct LocalEpmd;
 
 /// Options of the `local_epmd` strategy, which finds the nodes that are registered at the epmd of this
-/// machine. libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored,
-/// for example a `cluster-host` with `mode = "standalone"`. Remote shells and maintenance scripts of releases
+/// machine. libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored.
+/// Remote shells and maintenance scripts of releases
 /// are ignored too, also if they are visible: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`,
 /// `maint1a2b3c4d-app` and `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]

@@ -10,10 +10,6 @@ const THEIRS: &str = "theirs@h";
 
 const LENGTH: Length = Length::Two;
 
-async fn send(stream: &mut DuplexStream, message: &Message) -> Result<(), HandshakeError> {
-    Messages { stream, length: LENGTH }.send(message).await
-}
-
 async fn receive(stream: &mut DuplexStream) -> Result<Vec<u8>, HandshakeError> {
     Messages { stream, length: LENGTH }.receive().await
 }
@@ -52,35 +48,22 @@ fn framed(messages: &[&[u8]]) -> Vec<u8> {
     messages.iter().flat_map(frame).collect()
 }
 
-/// Covers a fixed and an assigned name.
 #[tokio::test]
-async fn two_instances_complete_the_handshake() {
-    let (mut dialling, mut accepting) = duplex(4096);
-    let accept = respond(&mut accepting, LENGTH, (THEIRS, 9), COOKIE, |name| {
-        assert_eq!(name, "ours@h");
-        Admission::Accepted(Status::Ok)
-    });
-    let (dialed, accepted) =
-        tokio::join!(initiate(&mut dialling, LENGTH, hello(COOKIE), Some(THEIRS)), accept);
-    let (dialed, accepted) = (dialed.unwrap(), accepted.unwrap());
-    assert_eq!((dialed.name.as_str(), dialed.creation), (THEIRS, 9));
-    assert_eq!((accepted.name.as_str(), accepted.creation), ("ours@h", 7));
-    assert_eq!((dialed.own_name.as_str(), dialed.own_creation), ("ours@h", 7));
-}
-
-#[tokio::test]
-async fn both_nodes_report_different_cookies() {
-    let (mut dialling, mut accepting) = duplex(4096);
-    let accept = async move {
-        let refused =
-            respond(&mut accepting, LENGTH, (THEIRS, 9), b"other", |_| Admission::Accepted(Status::Ok)).await;
-        drop(accepting);
-        refused
+async fn completes_the_handshake_with_a_node_that_proves_the_cookie() {
+    let (mut ours, mut theirs) = duplex(4096);
+    let peer = async move {
+        receive(&mut theirs).await.unwrap();
+        put(&mut theirs, b"sok").await;
+        put(&mut theirs, &challenge(THEIRS)).await;
+        let reply = Message::decode(&receive(&mut theirs).await.unwrap()).unwrap();
+        let Message::Reply { challenge, digest } = reply else { panic!("{reply:?}") };
+        assert_eq!(digest, proof(COOKIE, 1));
+        put(&mut theirs, &Message::Ack { digest: proof(COOKIE, challenge) }.encode()).await;
     };
-    let (dialed, accepted) =
-        tokio::join!(initiate(&mut dialling, LENGTH, hello(COOKIE), Some(THEIRS)), accept);
-    assert!(matches!(dialed, Err(HandshakeError::CookieRejected)), "{dialed:?}");
-    assert!(matches!(accepted, Err(HandshakeError::PeerCookieMismatch)), "{accepted:?}");
+    let (dialed, ()) = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), Some(THEIRS)), peer);
+    let dialed = dialed.unwrap();
+    assert_eq!((dialed.name.as_str(), dialed.creation), (THEIRS, 2));
+    assert_eq!((dialed.own_name.as_str(), dialed.own_creation), ("ours@h", 7));
 }
 
 #[tokio::test]
@@ -142,26 +125,9 @@ async fn a_connection_that_ends_early_is_an_error() {
     }
 }
 
-/// The connecting node owns its name, so it reports an older connection as dead. The accepting node trusts
-/// the answer.
+/// The connecting node owns its name, so it reports an older connection as dead.
 #[tokio::test]
 async fn handles_an_older_connection_of_the_same_name() {
-    for is_dead in [true, false] {
-        let (mut dialling, mut accepting) = duplex(4096);
-        let dial = async move {
-            let name = Message::Name { flags: Flags::OURS, creation: 7, name: "ours@h".to_owned() };
-            send(&mut dialling, &name).await.unwrap();
-            assert_eq!(receive(&mut dialling).await.unwrap(), b"salive");
-            send(&mut dialling, &Message::Status(Status::IsDead(is_dead))).await.unwrap();
-            receive(&mut dialling).await.is_ok()
-        };
-        let accept = async move {
-            respond(&mut accepting, LENGTH, (THEIRS, 9), COOKIE, |_| Admission::Accepted(Status::Alive)).await
-        };
-        let (goes_on, accepted) = tokio::join!(dial, accept);
-        assert_eq!(goes_on, is_dead);
-        assert!(is_dead || matches!(accepted, Err(HandshakeError::Alive(_))), "{accepted:?}");
-    }
     let (mut ours, mut theirs) = duplex(4096);
     let peer = async move {
         receive(&mut theirs).await.unwrap();
@@ -172,15 +138,8 @@ async fn handles_an_older_connection_of_the_same_name() {
 }
 
 #[tokio::test]
-async fn refuses_nodes_without_a_name_or_required_capabilities() {
-    for flags in [Flags::OURS.with(Flags::NAME_ME), Flags(0)] {
-        let (mut dialling, mut accepting) = duplex(4096);
-        let name = Message::Name { flags, creation: 0, name: "x@h".to_owned() };
-        send(&mut dialling, &name).await.unwrap();
-        let refused =
-            respond(&mut accepting, LENGTH, (THEIRS, 9), COOKIE, |_| Admission::Accepted(Status::Ok))
-                .await
-                .unwrap_err();
-        assert!(matches!(refused, HandshakeError::NotAllowed | HandshakeError::Flags(_)), "{refused:?}");
-    }
+async fn refuses_a_node_without_the_required_capabilities() {
+    let old = Message::Challenge { flags: Flags(0), challenge: 1, creation: 2, name: THEIRS.to_owned() };
+    let refused = dialed(&framed(&[b"sok", &old.encode()])).await.unwrap_err();
+    assert!(matches!(refused, HandshakeError::Flags(_)), "{refused:?}");
 }

@@ -94,9 +94,6 @@ pub(crate) enum TlsError {
         #[source]
         source: Error,
     },
-    /// Other nodes connect to `cluster-host`, which has no certificate.
-    #[error("certfile is not set, but required for incoming connections")]
-    NoCertfile,
     /// There are no trusted CA certificates.
     #[error("cacertfile is not set, but required with verify_peer")]
     NoCacertfile,
@@ -146,12 +143,6 @@ pub(crate) enum TlsError {
         /// Reason.
         reason: String,
     },
-    /// A node that connects to `cluster-host` has no certificate.
-    #[error(
-        "the node sent no certificate; add certfile to the client list of its ssl_dist_optfile, or set \
-         fail_if_no_peer_cert = false"
-    )]
-    NoPeerCertificate,
     /// The other node requires a certificate.
     #[error("the node requires a certificate (fail_if_no_peer_cert), but certfile is not set")]
     CertificateRequired,
@@ -201,7 +192,6 @@ impl TlsError {
         let error = error.get_ref()?.downcast_ref::<Error>()?;
         Some(match error {
             Error::InvalidCertificate(reason) => Self::of_certificate(reason, cacertfile),
-            Error::NoCertificatesPresented => Self::NoPeerCertificate,
             Error::AlertReceived(alert) => Self::of_alert(*alert, error, certfile),
             Error::PeerIncompatible(_) => Self::Incompatible(error.clone()),
             Error::InvalidMessage(_) => Self::NotTls,

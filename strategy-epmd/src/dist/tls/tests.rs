@@ -5,12 +5,14 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     date_time_ymd,
 };
+use rustls::{ServerConfig, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
 };
+use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
@@ -71,6 +73,24 @@ fn parse(value: Value) -> TlsConfig {
 fn set(mut config: Value, key: &str, value: Value) -> Value {
     config[key] = value;
     config
+}
+
+/// Plays the other node. Unless it has `verify_none`, it requires a certificate.
+async fn accept(config: &TlsConfig, stream: TcpStream) -> Result<TlsStream<TcpStream>, TlsError> {
+    let provider = Arc::new(ring::default_provider());
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
+    let builder = builder.with_protocol_versions(&config.protocol_versions()).unwrap();
+    let builder = if config.verify == Verify::Peer {
+        let roots = Arc::new(config.authorities().unwrap().roots);
+        builder.with_client_cert_verifier(
+            WebPkiClientVerifier::builder_with_provider(roots, provider).build().unwrap(),
+        )
+    } else {
+        builder.with_no_client_auth()
+    };
+    let Identity { chain, key, .. } = config.identity().unwrap().unwrap();
+    let acceptor = TlsAcceptor::from(Arc::new(builder.with_single_cert(chain, key).unwrap()));
+    acceptor.accept(stream).await.map(TlsStream::Server).map_err(|err| config.handshake_error(err))
 }
 
 /// Connects two nodes, and exchanges one byte in each direction: a client certificate is refused only in the
@@ -198,23 +218,18 @@ async fn refuses_invalid_certificates() {
 }
 
 #[tokio::test]
-async fn refuses_a_client_without_certificate_unless_permitted() {
+async fn reports_that_the_node_requires_a_certificate() {
     let pki = Pki::new();
     let server = pki.with(&pki.issue("node.pem", &["node"]));
     let client = json!({ "cacertfile": pki.path("ca.pem") });
     for versions in both_versions() {
         let client = set(client.clone(), "versions", versions);
-        let (connected, accepted) = connect_both(client, server.clone(), "node").await;
+        let (connected, _) = connect_both(client, server.clone(), "node").await;
         check_error(
             connected,
             "the node requires a certificate (fail_if_no_peer_cert), but certfile is not set",
         );
-        check_error(accepted, "the node sent no certificate");
     }
-    let optional_certificate = set(server, "fail_if_no_peer_cert", json!(false));
-    let (connected, accepted) = connect_both(client, optional_certificate, "node").await;
-    connected.unwrap();
-    accepted.unwrap();
 }
 
 /// Without the check of the name, the certificate must still be issued by a trusted CA.
@@ -259,16 +274,12 @@ async fn reports_a_peer_without_tls() {
         (b"", "closed the connection during the TLS handshake"),
         (b"\x16\x03\x03\x00\x05", "closed the connection during the TLS handshake"),
     ] {
-        for dials in [true, false] {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-            let (stream, _) = listener.accept().await.unwrap();
-            peer.write_all(sent).await.unwrap();
-            peer.shutdown().await.unwrap();
-            let secured =
-                if dials { connect(&config, stream, "node").await } else { accept(&config, stream).await };
-            check_error(secured.map(drop), reason);
-        }
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        peer.write_all(sent).await.unwrap();
+        peer.shutdown().await.unwrap();
+        check_error(connect(&config, stream, "node").await.map(drop), reason);
     }
 }
 
@@ -298,16 +309,15 @@ async fn errors_name_the_file() {
         (valid.clone(), None),
     ] {
         fs::write(&node, content).unwrap();
-        for result in [config.client().map(drop), config.server().map(drop)] {
-            match reason {
-                None => result.unwrap(),
-                Some(reason) => {
-                    let error = result.unwrap_err().to_string();
-                    assert!(
-                        error.contains(reason) && error.contains(&node),
-                        "{error:?} does not contain {reason:?}"
-                    );
-                }
+        let result = config.client().map(drop);
+        match reason {
+            None => result.unwrap(),
+            Some(reason) => {
+                let error = result.unwrap_err().to_string();
+                assert!(
+                    error.contains(reason) && error.contains(&node),
+                    "{error:?} does not contain {reason:?}"
+                );
             }
         }
     }
@@ -323,16 +333,16 @@ async fn errors_name_the_file() {
 #[test]
 fn refuses_contradictory_options() {
     let paths = |value: Value| -> Vec<String> {
-        parse(value).validate_to_accept().into_iter().map(|error| error.path).collect()
+        parse(value).validate().into_iter().map(|error| error.path).collect()
     };
-    assert_eq!(paths(json!({})), ["cacertfile", "certfile"]);
+    assert_eq!(paths(json!({})), ["cacertfile"]);
     assert_eq!(paths(json!({ "verify": "verify_none", "keyfile": "k" })), ["certfile"]);
     assert_eq!(paths(json!({ "certfile": "c", "cacertfile": "a" })), [""; 0]);
     let wrong = json!({
-        "certfile": "c", "verify": "verify_none", "fail_if_no_peer_cert": true, "versions": [], "password": "p",
+        "certfile": "c", "verify": "verify_none", "versions": [], "password": "p",
         "server_name_indication": "no name",
     });
-    assert_eq!(paths(wrong), ["fail_if_no_peer_cert", "versions", "server_name_indication", "password"]);
+    assert_eq!(paths(wrong), ["versions", "server_name_indication", "password"]);
     assert!(parse(json!({ "verify": "verify_none" })).validate().is_empty());
 
     let errors = config::parse::<TlsConfig>(json!({

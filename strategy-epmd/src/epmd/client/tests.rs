@@ -4,7 +4,6 @@ use test_support::free_port;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
-    time::timeout,
 };
 
 use super::*;
@@ -13,12 +12,11 @@ use crate::epmd::testing::{REGISTERED_PORT, RealEpmd, TIMEOUT};
 /// This test uses a real epmd.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn registers_and_finds_nodes() {
+async fn finds_registered_nodes() {
     let epmd = RealEpmd::start();
     assert_eq!(epmd.client().names(TIMEOUT).await.unwrap(), []);
     let visible = epmd.register("app", NodeKind::Visible).await.unwrap();
     let hidden = epmd.register("ünseen", NodeKind::Hidden).await.unwrap();
-    assert_ne!(visible.creation(), 0);
     for (alive, kind) in [("app", NodeKind::Visible), ("ünseen", NodeKind::Hidden)] {
         let found = epmd.client().lookup(alive, TIMEOUT).await.unwrap();
         let address = Ipv4Addr::LOCALHOST.into();
@@ -43,8 +41,6 @@ async fn errors_name_the_node_and_the_address() {
     let epmd = RealEpmd::start();
     let at = format!("127.0.0.1:{}", epmd.port);
     let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
-    let taken = epmd.register("app", NodeKind::Hidden).await.unwrap_err();
-    assert_eq!(taken.to_string(), format!("the name app is already registered at epmd on {at}"));
     let absent = epmd.client().lookup("ap", TIMEOUT).await.unwrap_err();
     assert_eq!(absent.to_string(), format!("ap is not registered at epmd on {at}"));
     let long = "a".repeat(2000);
@@ -76,20 +72,6 @@ async fn resolves_the_name_of_the_host() {
     assert_eq!(by_name.lookup("app", TIMEOUT).await.unwrap().port, REGISTERED_PORT);
     let absent = by_name.lookup("no", TIMEOUT).await.unwrap_err();
     assert_eq!(absent.to_string(), format!("no is not registered at epmd on localhost:{}", epmd.port));
-}
-
-#[tokio::test]
-#[ignore = "needs erlang"]
-async fn detects_the_end_of_epmd() {
-    let epmd = RealEpmd::start();
-    let mut app = epmd.register("app", NodeKind::Visible).await.unwrap();
-    timeout(Duration::from_millis(50), app.ended()).await.unwrap_err();
-    epmd.kill();
-    timeout(TIMEOUT, app.ended()).await.unwrap();
-    let epmd = RealEpmd::start_at(epmd.port);
-    epmd.client().lookup("app", TIMEOUT).await.unwrap_err();
-    let _again = epmd.register("app", NodeKind::Visible).await.unwrap();
-    epmd.client().lookup("app", TIMEOUT).await.unwrap();
 }
 
 /// Starts a fake epmd that sends this response to one request, and then closes the connection or waits.

@@ -20,7 +20,6 @@ fn recording(name: &str) -> Vec<u8> {
 fn outcome(answer: &[u8]) -> String {
     match answer.first() {
         Some(0) => format!("{:?}", parse_names_response(answer)),
-        Some(&tag::ALIVE2_RESP | &tag::ALIVE2_X_RESP) => format!("{:?}", parse_registration_response(answer)),
         _ => format!("{:?}", parse_port_response(answer)),
     }
 }
@@ -32,12 +31,7 @@ fn parses_recorded_responses() {
     assert_eq!(recordings.len(), 30);
     let fxa = "Ok(Some(Registered(Registered { port: 44881, kind: Visible, highest: 6, lowest: 5, alive: [102, 120, 97] })))";
     for (name, expected) in [
-        ("alive2-duplicate-name", "Ok(Some(Taken))"),
-        ("alive2-hidden-v6", "Ok(Some(Registered { creation: 1795378892 }))"),
-        ("alive2-visible-v5", "Ok(Some(Registered { creation: 2 }))"),
-        ("alive2-visible-v6", "Ok(Some(Registered { creation: 1795378236 }))"),
-        ("beam-alive2-fxa", "Ok(Some(Registered { creation: 1795378228 }))"),
-        ("beam-port-please2-fxb", &fxa.replace("44881", "36579").replace("97", "98")),
+        ("beam-port-please2-fxb", fxa.replace("44881", "36579").replace("97", "98").as_str()),
         ("dump-empty", r#"Err(Line("old/unused name <iv>, port = 43315, fd = 5"))"#),
         ("kill-refused-while-names-live", "Err(UnexpectedTag(78))"),
         ("names-empty", "Ok([])"),
@@ -58,7 +52,6 @@ fn parses_recorded_responses() {
 /// The recordings contain the requests of real nodes.
 #[test]
 fn encodes_requests_like_real_nodes() {
-    let alive = |alive, port, kind| encode_registration_request(alive, port, kind).unwrap();
     for (name, request) in [
         ("beam-port-please2-fxb", encode_port_request("fxb").unwrap()),
         ("port-please2-fxa", encode_port_request("fxa").unwrap()),
@@ -66,20 +59,12 @@ fn encodes_requests_like_real_nodes() {
         ("port-please2-unknown", encode_port_request("nosuch").unwrap()),
         ("names-empty", encode_names_request()),
         ("names-two-nodes", encode_names_request()),
-        ("beam-alive2-fxa", alive("fxa", 0xb64f, NodeKind::Visible)),
-        ("alive2-duplicate-name", alive("fxa", 0x9c43, NodeKind::Visible)),
-        ("alive2-hidden-v6", alive("rusthid", 0x9c42, NodeKind::Hidden)),
-        ("alive2-visible-v6", alive("rustnode", 0x9c41, NodeKind::Visible)),
     ] {
         assert_eq!(request, recording(&format!("{name}.req")), "{name}");
     }
     let too_long = "n".repeat(ALIVE_BYTES_MAX + 1);
     for name in ["", &too_long] {
         assert_eq!(encode_port_request(name), Err(EpmdMessageError::NameLength(name.len())));
-        assert_eq!(
-            encode_registration_request(name, 1, NodeKind::Hidden),
-            Err(EpmdMessageError::NameLength(name.len()))
-        );
     }
 }
 
@@ -92,14 +77,6 @@ fn an_incomplete_response_needs_more_bytes() {
             let cut = &answer[..end];
             if name.starts_with("port") || name.starts_with("beam-port") {
                 assert_eq!(parse_port_response(cut), Ok(None), "{name} {end}");
-            } else if name == "alive2-duplicate-name" {
-                assert_eq!(
-                    parse_registration_response(cut).unwrap().is_some(),
-                    end > 1,
-                    "the result alone is sufficient"
-                );
-            } else if name.contains("alive2") {
-                assert_eq!(parse_registration_response(cut), Ok(None), "{name} {end}");
             }
         }
     }
@@ -145,16 +122,18 @@ proptest! {
             [b"", b"w", b"w\0", b"v\0", b"y\0", b"\0\0\x11\x11", b"\0\0\x11\x11name ", b"\0\0\x11\x11name a at port "];
         let mut answer = begin[first].to_vec();
         answer.append(&mut bytes);
-        drop((parse_port_response(&answer), parse_registration_response(&answer), parse_names_response(&answer)));
+        drop((parse_port_response(&answer), parse_names_response(&answer)));
     }
 
     #[test]
     fn parses_each_registration(port: u16, kind: u8, alive in "[a-z]{1,255}") {
-        let request = encode_registration_request(&alive, port, kind.into()).unwrap();
         let mut answer = b"w\0".to_vec();
-        answer.extend_from_slice(&request[3..]);
+        answer.extend(port.to_be_bytes());
+        answer.extend([kind, 0, 0, 6, 0, 5, 0, u8::try_from(alive.len()).unwrap()]);
+        answer.extend(alive.as_bytes());
+        answer.extend([0, 0]);
         let Ok(Some(PortResponse::Registered(node))) = parse_port_response(&answer) else { panic!("{answer:?}") };
-        prop_assert_eq!((node.port, node.kind, u8::from(node.kind)), (port, NodeKind::from(kind), kind));
+        prop_assert_eq!((node.port, node.kind), (port, NodeKind::from(kind)));
         prop_assert_eq!((node.highest, node.lowest, node.alive), (6, 5, alive.into_bytes()));
     }
 }

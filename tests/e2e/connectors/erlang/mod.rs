@@ -12,7 +12,6 @@ mod pauses;
 mod refusals;
 mod rolling;
 mod sidecar;
-mod standalone;
 mod tls;
 
 use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};

@@ -165,19 +165,6 @@ fn auto_chooses_no_node_if_there_are_several() {
     assert!(host.view().up().is_empty(), "{}", host.view());
 }
 
-/// In standalone mode, a name that another node has registered at epmd is rejected until it is free.
-#[test]
-#[ignore = "needs erlang"]
-fn standalone_waits_for_its_name() {
-    let site = Site::new();
-    let other = site.beam(A, &[]);
-    other.await_ready();
-    let host = site.host(A, &by_epmd(&[B]), "mode = \"standalone\"");
-    wait_degraded(&host, &["the name a is already registered at epmd"]);
-    other.kill();
-    host.wait("the local node to be up", |view| view.state(A) == Some("up"));
-}
-
 /// `mix release` writes the cookie with mode 0644. The topology runs anyway. The log and `doctor` have a
 /// warning, which disappears when the mode is changed.
 #[test]

@@ -92,24 +92,6 @@ fn daemons_connect_nodes_that_use_tls() {
     wait_formed(&trio);
 }
 
-/// A standalone daemon makes and accepts TLS connections.
-#[test]
-#[ignore = "needs erlang, openssl"]
-fn standalone_daemons_use_tls() {
-    need_ssl();
-    let (site, certificates) = (Site::new(), Certificates::make());
-    let tls = certificates.arguments();
-    let arguments: Vec<&str> = tls.iter().map(String::as_str).collect();
-    let (a, b) = (site.beam(A, &arguments), site.beam(B, &arguments));
-    let options = format!("mode = \"standalone\", {}", certificates.options());
-    let host = site.host("m@127.0.0.1", &by_epmd(&[A]), &options);
-    host.wait_up(&[A, "m@127.0.0.1"]);
-    for beam in [&a, &b] {
-        // On a busy machine, the node may give up an attempt.
-        host.wait_for("the answer", || (beam.eval("net_adm:ping('m@127.0.0.1').") == "pong").then_some(()));
-    }
-}
-
 /// If only one node uses TLS, both daemons report a failed connection, and neither hangs.
 #[test]
 #[ignore = "needs erlang, openssl"]

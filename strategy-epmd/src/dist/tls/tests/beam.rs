@@ -22,9 +22,8 @@ struct Beam {
 }
 
 impl Beam {
-    /// Starts `beam@127.0.0.1` with these TLS options for incoming and outgoing connections. The node
-    /// evaluates the expression.
-    fn start(options: &str, expression: &str) -> Self {
+    /// Starts `beam@127.0.0.1` with these TLS options for incoming and outgoing connections.
+    fn start(options: &str) -> Self {
         require_program("erl -noshell -eval 'halt().'", "erlang-base");
         let ssl = "erl -noshell -eval 'halt(case code:which(ssl) of non_existing -> 1; _ -> 0 end).'";
         require_program(ssl, "erlang-ssl");
@@ -47,7 +46,6 @@ impl Beam {
         ])
         .args(["-proto_dist", "inet_tls", "-ssl_dist_optfile"])
         .arg(optfile)
-        .args(["-eval", expression])
         .env("ERL_EPMD_PORT", epmd_port.to_string());
         Self { epmd_port, _epmd: epmd, _node: Process::start(&mut node), _home: home }
     }
@@ -149,7 +147,7 @@ async fn both_nodes_verify_certificates() {
     let certfile = issue(&pki);
     let ours = pki.with(&certfile);
     for versions in ["", ", {versions, ['tlsv1.3']}"] {
-        let beam = Beam::start(&(verify_peer(&pki, &certfile) + versions), "ok.");
+        let beam = Beam::start(&(verify_peer(&pki, &certfile) + versions));
         assert_eq!(beam.status(ours.clone()).await.unwrap(), b"sok");
         let without_certificate = beam.status(json!({ "cacertfile": pki.path("ca.pem") })).await;
         check_error(
@@ -176,41 +174,6 @@ async fn both_nodes_verify_certificates() {
 #[ignore = "needs erlang"]
 async fn no_certificates_are_necessary_without_verification() {
     let pki = Pki::new();
-    let beam = Beam::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])), "ok.");
+    let beam = Beam::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])));
     assert_eq!(beam.status(json!({ "verify": "verify_none" })).await.unwrap(), b"sok");
-}
-
-#[tokio::test]
-#[ignore = "needs erlang"]
-async fn accepts_the_connection_of_a_beam_node() {
-    let pki = Pki::new();
-    let certfile = issue(&pki);
-    let ping = "F = fun(F) -> net_adm:ping('probe@127.0.0.1'), timer:sleep(50), F(F) end, F(F).";
-    let beam = Beam::start(&verify_peer(&pki, &certfile), ping);
-    let listener = TcpListener::bind((HOST, 0)).await.unwrap();
-    drop(beam.dial().await);
-    let _registered = register(beam.epmd_port, listener.local_addr().unwrap().port()).await;
-    let config = parse(pki.with(&certfile));
-    let exchange = Box::pin(async {
-        let mut stream = accept(&config, listener.accept().await.unwrap().0).await.unwrap();
-        frame(&mut stream).await.unwrap()
-    });
-    let received = tokio::time::timeout(DEADLINE, exchange).await.expect("no connection from the BEAM node");
-    assert!(received.starts_with(b"N") && received.ends_with(b"beam@127.0.0.1"), "{received:?}");
-}
-
-/// Registers `probe` at epmd as long as the connection exists.
-async fn register(epmd_port: u16, port: u16) -> TcpStream {
-    let mut request = vec![120];
-    request.extend(port.to_be_bytes());
-    // A hidden node with TCP over IPv4, the versions 6 to 5, a name of five letters, and no extra data.
-    request.extend([104, 0, 0, 6, 0, 5, 0, 5]);
-    request.extend(b"probe\0\0");
-    let mut epmd = TcpStream::connect((HOST, epmd_port)).await.unwrap();
-    epmd.write_u16(u16::try_from(request.len()).unwrap()).await.unwrap();
-    epmd.write_all(&request).await.unwrap();
-    let mut answer = [0; 2];
-    epmd.read_exact(&mut answer).await.unwrap();
-    assert_eq!(answer[1], 0, "epmd rejected the name");
-    epmd
 }
