@@ -4,18 +4,23 @@ use std::{
     io::{self, Write},
     pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use clap::Args;
 use cluster_client::{Message, Update};
 use cluster_core::{Event, Member};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
-    follow::{ErrorLog, StreamItem, next_item, stdout_closed},
     output::{Colour, STATES, count, headline},
+    print_error,
 };
+
+/// Time between two checks of whether anyone still reads the output.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show which members joined, left or changed, one event per line
 #[derive(Debug, Args)]
@@ -66,30 +71,61 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
         events = events.since(since);
     }
     events.connect().await?;
-    let mut errors = ErrorLog::default();
+
+    let mut last_error = None;
     let mut stdout_closed = pin!(stdout_closed());
     loop {
-        let item = tokio::select! {
-            () = &mut stdout_closed => return Ok(Exit::Success),
-            item = next_item(&mut events) => item,
+        // `None` stands for a new connection, which continues after the last event.
+        let next = async {
+            if events.is_connected() {
+                events.next_message().await.map(Some)
+            } else {
+                events.connect().await.map(|()| None)
+            }
         };
-        match item {
-            StreamItem::Event(event) => print_event(&event)?,
-            StreamItem::Found => errors.found(),
-            // Waiting does not help, so a script gets an error.
-            StreamItem::Lost(error) if !error.is_transient() => return Err(error.into()),
-            StreamItem::Lost(error) => errors.lost(&error),
+        let result = tokio::select! {
+            () = &mut stdout_closed => return Ok(Exit::Success),
+            result = next => result,
+        };
+        match result {
+            Ok(Some(event)) => print_event(&event)?,
+            Ok(None) => {
+                last_error = None;
+                print_error(&"connected to the daemon again");
+            }
+            // Waiting doesn't help, so a script gets an error.
+            Err(error) if !error.is_transient() => return Err(error.into()),
+            Err(error) => {
+                let message = Some(error.to_string());
+                if message != last_error {
+                    print_error(&format!("{error}; trying again"));
+                    last_error = message;
+                }
+            }
+        }
+    }
+}
+
+/// Waits until the reader of the standard output has exited. Otherwise, the command would notice that only at the next
+/// event.
+async fn stdout_closed() {
+    let mut checks = tokio::time::interval(CHECK_INTERVAL);
+    loop {
+        checks.tick().await;
+        let stdout = io::stdout();
+        let mut watched = [PollFd::new(&stdout, PollFlags::HUP)];
+        let polled = poll(&mut watched, Some(&Timespec::default()));
+
+        // macOS reports `NVAL` for a terminal, which is not its end.
+        let is_closed = |stdout: &PollFd<'_>| stdout.revents().intersects(PollFlags::HUP | PollFlags::ERR);
+        if polled.is_ok() && watched.iter().any(is_closed) {
+            return;
         }
     }
 }
 
 /// Prints one line: the time, the kind, the node, its new state, the topology, the reason and the cursor.
-pub(super) fn print(
-    out: &mut dyn Write,
-    message: &Message,
-    update: &Update,
-    colour: Colour,
-) -> io::Result<()> {
+fn print(out: &mut dyn Write, message: &Message, update: &Update, colour: Colour) -> io::Result<()> {
     let kind = &message.kind;
     let padding = " ".repeat("topology_changed".len().saturating_sub(kind.chars().count()));
     let (at, is_isolated) = match update {

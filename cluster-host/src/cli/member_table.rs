@@ -37,13 +37,8 @@ pub(super) fn print(
     table.print(out, colour)
 }
 
-/// Creates the table with its titles.
-pub(super) fn table() -> Table {
-    Table::new(TITLES)
-}
-
 /// Returns the row of a member.
-pub(super) fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
+fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
     let this = if member.is_self { " (self)" } else { "" };
     [
         format!("{}{this}", member.name).into(),

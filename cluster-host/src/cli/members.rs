@@ -11,7 +11,7 @@ use super::{
     filter::FilterArgs,
     member_table,
     output::{Colour, few, headline, plain},
-    print_error, show, watch,
+    print_error, show,
 };
 use crate::{
     clock,
@@ -30,15 +30,12 @@ States:
 
 Examples:
   cluster-host members
-  cluster-host members --watch
+  watch cluster-host members
   cluster-host members --state up --attribute role=api --json | jq -r '.members[].name'")]
 pub(super) struct MembersArgs {
-    /// Print one JSON object: {epoch, revision, self, complete, isolated, members}; with --watch, one event per line
+    /// Print one JSON object: {epoch, revision, self, complete, isolated, members}
     #[arg(long)]
     json: bool,
-    /// Update the list continuously, until Ctrl-C
-    #[arg(long, conflicts_with_all = ["state", "topology", "attribute"])]
-    watch: bool,
     #[command(flatten)]
     filter: FilterArgs,
     #[command(flatten)]
@@ -47,9 +44,6 @@ pub(super) struct MembersArgs {
 
 pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client()?;
-    if args.watch {
-        return watch::run(client, args.json, out).await;
-    }
     let filter = args.filter.parse()?;
     let response = client.get(format!("/v1/members?{}", filter.query()).trim_end_matches('?')).await?;
     let members: Members = response.json()?;

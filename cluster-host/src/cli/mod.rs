@@ -10,7 +10,6 @@ mod doctor;
 mod events;
 mod explain;
 mod filter;
-mod follow;
 mod forget;
 mod hooks;
 mod keygen;
@@ -31,7 +30,6 @@ mod stdio;
 pub mod strategies;
 mod topologies;
 mod wait;
-mod watch;
 
 use std::{
     io::{self, Write},

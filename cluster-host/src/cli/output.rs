@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{MemberState, MissingNode};
-use comfy_table::{ColumnConstraint, ContentArrangement, Row, presets::NOTHING};
+use comfy_table::{Row, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 
 use crate::config::Diagnostic;
@@ -113,12 +113,6 @@ impl Table {
         let mut row = Row::from(cells.into_iter().map(|cell| cell.0));
         row.max_height(1);
         self.0.add_row(row);
-    }
-
-    /// Cuts cells, so that the table fits a terminal. The first `whole` columns are never cut.
-    pub(super) fn fit(&mut self, width: u16, whole: usize) {
-        self.0.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
-        self.0.set_constraints(vec![ColumnConstraint::ContentWidth; whole]);
     }
 
     /// Prints the table.

@@ -192,22 +192,20 @@ fn events_can_be_followed_and_resumed() {
     assert!(seen.windows(2).all(|pair| pair[1] == pair[0] + 1), "{seen:?}");
 }
 
-/// `events --follow` and `members --watch` end although there is nothing to print.
+/// `events --follow` ends although there is nothing to print.
 #[test]
-fn following_commands_end_when_their_output_is_closed() {
+fn follow_ends_when_its_output_is_closed() {
     let lan = Lan::new();
     let alice = lan.start(ALICE, "");
     alice.wait_up(&[ALICE]);
-    for command in [["events", "--follow"], ["members", "--watch"]] {
-        let mut following = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
-        following.args(command).args(["--api", &alice.api()]).stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut following = following.spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(following.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(!line.is_empty());
-        let status = alice.wait_for("the end of the command", || following.try_wait().unwrap());
-        assert_eq!(status.code(), Some(0), "{command:?}");
-    }
+    let mut following = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+    following.args(["events", "--follow", "--api", &alice.api()]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut following = following.spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(following.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    assert!(!line.is_empty());
+    let status = alice.wait_for("the end of the command", || following.try_wait().unwrap());
+    assert_eq!(status.code(), Some(0));
 }
 
 /// `events --follow` prints each event once although the daemon is killed and restarted: by default, it saves

@@ -3,4 +3,3 @@
 mod discover;
 mod doctor;
 mod exit_codes;
-mod members_watch;
