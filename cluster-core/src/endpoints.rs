@@ -133,6 +133,8 @@ impl<'a> Selected<'a> {
 
             // As in kube-proxy, instances that are about to end are better than none.
             _ if up.is_empty() && !terminating.is_empty() => terminating,
+            // The first of their successors needn't wait for the others.
+            Some(Unknown::Pending) if !terminating.is_empty() => up,
 
             // A role is never stale. After an error, a proxy would keep a former primary, so that is rare too.
             None | Some(Unknown::Isolated) if is_role && !may_have_moved => Vec::new(),

@@ -207,8 +207,11 @@ impl Member {
         self.state != MemberState::Discovered && !self.evidence.never_up
     }
 
+    /// Whether the daemon has ever reached the member, even if it fails its check.
+    ///
     /// With a connector, only a connection counts: a firewall may let the probes pass, but block the application.
-    pub(crate) fn has_been_reached(&self) -> bool {
+    #[must_use]
+    pub fn has_been_reached(&self) -> bool {
         let is_connected = self.topologies.iter().any(|report| report.connection == ConnectionState::Up);
         self.has_been_up() || is_connected || (self.evidence.answered && !self.has_connector())
     }

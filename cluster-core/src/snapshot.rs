@@ -58,14 +58,14 @@ impl Snapshot {
         self.reach.is_local_serving
     }
 
-    /// Returns one of the peers that are listed as serving, if the daemon has never reached any of them. The local node
-    /// has then failed to join a cluster that exists.
+    /// Returns the local node's peers that a source lists as serving. If the daemon has
+    /// [reached](Member::has_been_reached) none of them, the node has failed to join a cluster that exists.
     ///
     /// Peers are the other instances of the local node's service. A member that hasn't told its service is one if it has
     /// the same basename, or if it's in a list together with the local node.
     #[must_use]
-    pub fn unreached_peer(&self) -> Option<&Member> {
-        let local = self.members.values().find(|member| member.is_self)?;
+    pub fn serving_peers(&self) -> Vec<&Member> {
+        let Some(local) = self.members.values().find(|member| member.is_self) else { return Vec::new() };
         let lists_local =
             |name: &TopologyName| self.topologies.get(name).is_some_and(|status| status.includes_self);
         let is_peer = |member: &Member| match member.attributes.get(SERVICE_ATTRIBUTE) {
@@ -79,8 +79,7 @@ impl Snapshot {
         // Reaching a peer that doesn't serve proves nothing: two new pods may share the same wrong secret.
         let members = self.members.values().map(AsRef::as_ref);
         let serving = members.filter(|it| !it.is_self && !self.reach.idle.contains(&it.name));
-        let peers = Vec::from_iter(serving.filter(|member| is_peer(member)));
-        if peers.iter().any(|peer| peer.has_been_reached()) { None } else { peers.first().copied() }
+        serving.filter(|member| is_peer(member)).collect()
     }
 
     /// Returns the names of all services with members, in lower case.

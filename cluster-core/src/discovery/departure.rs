@@ -22,7 +22,7 @@ impl Departures {
         self.is_enabled && !node.is_heartbeat && others_since == Some(since)
     }
 
-    pub(super) fn is_local_leaving(&self) -> bool {
+    pub(crate) fn is_local_leaving(&self) -> bool {
         self.is_enabled && self.is_local_missing
     }
 

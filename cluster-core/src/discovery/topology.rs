@@ -236,7 +236,9 @@ impl Topology {
             // Most lists may well leave out the local node. Only one that also decides who is leaving is complete.
             None if !self.departures.is_enabled => None,
             // Without this, a starting node would be up until the first list says that it isn't ready.
-            None if !self.has_answered && !has_connector => Some(bare.with_not_ready()),
+            None if (self.answers.is_empty() || !self.has_answered) && !has_connector => {
+                Some(bare.with_not_ready())
+            }
             None => self.has_namesake(name).then(|| bare.with_not_ready()),
         }
     }
@@ -252,7 +254,7 @@ impl Topology {
             .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
     }
 
-    /// Returns the readiness of a node according to the source.
+    /// Returns the readiness of a node according to this source alone.
     pub(crate) fn readiness(&self, node: &ReportedNode) -> Readiness {
         if self.departures.is_leaving(node) { Readiness::Leaving } else { node.node.readiness() }
     }

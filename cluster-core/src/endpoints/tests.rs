@@ -427,5 +427,11 @@ fn the_old_color_serves_only_until_the_new_one_has_had_its_first_probe() {
         daemon
     };
     switch().answer("d5").check("d", "5");
+
+    // A watcher has no other members, so the first green pod is a new contact. The second one is still awaited.
+    let mut watcher = switch();
+    watcher.list_pods("d5 d6").wait(10).answer("d5 d6").wait(10).list_pods("d7 d8");
+    watcher.check("d", "5 6").answer("d7").check("d", "7").answer("d8").check("d", "7 8");
+
     switch().describe(node("d5").with_failure("its check fails")).check("d", "");
 }

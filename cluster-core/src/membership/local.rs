@@ -58,7 +58,12 @@ impl Membership {
         // What was said about an earlier start of the node doesn't apply to this one.
         let is_current =
             |saved: &Node| saved.name() == local.name() && saved.incarnation() == local.incarnation();
-        let current = self.topologies.values().filter_map(|topology| topology.listing(local.name()));
+
+        // As in `stated_readiness`, leaving one Service means nothing while another one selects the pod.
+        let is_selected = self.topologies.values().any(|it| it.departures.is_enabled && it.includes_local());
+        let sources =
+            self.topologies.values().filter(|it| !(is_selected && it.departures.is_local_leaving()));
+        let current = sources.filter_map(|topology| topology.listing(local.name()));
         let listings = Vec::from_iter(current.chain(self.saved_listing.clone().filter(is_current)));
 
         // As for any other member, one source is enough to make the node leave, and one is enough to make it ready.

@@ -51,7 +51,8 @@ impl Membership {
 
     fn source<'a>(&'a self, topology: &Topology, reported: &'a ReportedNode) -> Source<'a> {
         let spec = topology.spec();
-        let stated = Service { readiness: topology.readiness(reported), ..service(reported.node()) };
+        let stated =
+            Service { readiness: self.stated_readiness(topology, reported), ..service(reported.node()) };
         let (claim, service) = match (reported.is_heartbeat(), spec.uses_failure_detector) {
             (true, _) => (Claim::Heartbeat, Service::default()),
             (false, true) => (Claim::Exists, stated),
@@ -65,6 +66,14 @@ impl Membership {
         });
         let is_serving = reported.node().is_serving();
         Source { claim, status: reported.status(), service, is_serving, prune: spec.prune, connection }
+    }
+
+    /// Returns the readiness of a node according to a source. A pod that leaves one Service isn't about to end as long
+    /// as another one selects it.
+    fn stated_readiness(&self, topology: &Topology, reported: &ReportedNode) -> Readiness {
+        let mut reports = self.reports(reported.node().name());
+        let is_selected = reports.any(|(it, report)| it.departures.is_enabled && report.absence().is_none());
+        if is_selected { reported.node().readiness() } else { topology.readiness(reported) }
     }
 
     /// Returns the connection to a node by the connector of a topology.
@@ -152,7 +161,7 @@ impl Membership {
             None if topology.spec().connector.is_some() => (ConnectionState::Down, reported.since()),
             None => (ConnectionState::None, reported.since()),
         };
-        let readiness = match topology.readiness(reported) {
+        let readiness = match self.stated_readiness(topology, reported) {
             _ if reported.is_heartbeat() => Readiness::Ready,
             // The connection decides, so the readiness must cause no event.
             Readiness::NotReady if connection != ConnectionState::None => Readiness::Ready,

@@ -467,11 +467,14 @@ impl Membership {
     /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
     fn finish(&mut self, now: Now) {
         self.refresh_listing(now);
-        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving) || self.is_terminating();
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving);
+        let is_terminating = self.is_terminating();
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
-            connector.is_draining = is_draining;
+            // A pod that is about to end must not join an Erlang cluster. But it still needs to know which nodes are up,
+            // and the daemon's own connections tell it that.
+            connector.is_draining = is_draining || (is_terminating && connector.spec.connections_persist);
             let changes = connector.take_changes();
             if !changes.is_empty() {
                 self.connections_changed(id, changes, now);

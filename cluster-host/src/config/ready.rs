@@ -21,7 +21,8 @@ pub struct ReadyConfig {
     pub topologies: Option<Vec<TopologyName>>,
     /// Whether a starting node must join its cluster before it is ready, so that a rollout with a wrong secret or a
     /// blocked port stops. Every topology must then have answered. If one lists serving instances of the node's own
-    /// service, the node must also have reached one of them. Once it has been ready, this no longer applies.
+    /// service, the node must also have reached one of them. Otherwise, Kubernetes must at least list the node
+    /// itself. Once it has been ready, this no longer applies.
     pub require_peer: bool,
     /// Whether the conditions apply only at the start. Later, the daemon stays ready as long as its local
     /// node is up. With `false`, it is not ready whenever fewer than `min_members` members are up. Then the

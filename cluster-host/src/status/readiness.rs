@@ -26,10 +26,13 @@ const WAS_READY_FILE: &str = "was-ready";
 pub(crate) struct ReadinessCheck(Mutex<ReadinessState>);
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct ReadinessState {
     config: ReadyConfig,
     /// Whether there is a local node, or a connector that will report one.
     has_node: bool,
+    /// Whether a source lists nodes before they are ready, as Kubernetes does, and so ought to list the local one.
+    expects_listing: bool,
     /// Whether the conditions have been met since they last changed.
     reached: bool,
     /// Whether the host has ever been ready, under any conditions. If it has, it no longer has to prove that it can join.
@@ -90,6 +93,8 @@ impl ReadinessCheck {
             state.reached = false;
         }
         state.has_node = has_node;
+        state.expects_listing =
+            has_node && config.topologies.values().any(|it| it.prune.is_leaving(&it.strategy));
     }
 
     /// Checks whether the host is ready.
@@ -170,17 +175,19 @@ impl ReadinessState {
             missing.push(format!("{} more topologies", awaited.len() - NAMED_MAX));
         }
 
-        let must_join = self.config.require_peer && !self.was_ready;
-        let peer = if must_join { inputs.snapshot.unreached_peer() } else { None };
-        if peer.is_some() {
-            let reason =
-                "none of the node's serving peers can be reached, as with a wrong secret or a blocked port";
-            missing.push(reason.to_owned());
+        let mut peer = None;
+        let mut is_stuck = !awaited.is_empty();
+        if self.config.require_peer && !self.was_ready && !is_stuck {
+            let peers = inputs.snapshot.serving_peers();
+            if let Some(problem) = self.join_problem(&peers, inputs.snapshot) {
+                missing.push(problem.to_owned());
+                peer = peers.first().copied();
+                is_stuck = true;
+            }
         }
 
         // The first seconds of an ordinary start deserve no warning.
-        let is_stuck = !inputs.is_starting && (peer.is_some() || !awaited.is_empty());
-        if is_stuck && self.logged != missing {
+        if is_stuck && !inputs.is_starting && self.logged != missing {
             let cause = peer.and_then(|peer| peer.reason.as_ref());
             warn!(
                 reason = missing.join("; "),
@@ -192,6 +199,20 @@ impl ReadinessState {
             self.logged.clone_from(&missing);
         }
         missing
+    }
+
+    /// Returns why the local node doesn't count as having joined its cluster.
+    fn join_problem(&self, peers: &[&Member], snapshot: &Snapshot) -> Option<&'static str> {
+        if peers.iter().any(|peer| peer.has_been_reached()) {
+            None
+        } else if !peers.is_empty() {
+            Some("none of the node's serving peers can be reached, as with a wrong secret or a blocked port")
+        } else if self.expects_listing && !snapshot.topologies.values().any(|status| status.includes_self) {
+            // In a real cold start, the node would find itself. Here, each new node would form a cluster of its own.
+            Some("no source lists this node or a serving peer, as with a wrong Service name or selector")
+        } else {
+            None
+        }
     }
 
     fn awaits(&self, topology: &Topology, is_starting: bool) -> bool {

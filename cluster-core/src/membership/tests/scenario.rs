@@ -380,6 +380,18 @@ impl Scenario {
         self.follow();
     }
 
+    /// A reload adds a topology with `prune.leaving`, whose source answers with this list.
+    pub(super) fn add_service(&mut self, name: &str, list: &str) {
+        let name = TopologyName::try_new(name).unwrap();
+        let now = self.now();
+        self.membership.add_topology(TopologySpec { name: name.clone(), ..self.spec(2_000) }, now);
+        self.membership.set_missing_is_leaving(&name, true, now);
+        self.membership.strategy_started(&name, now);
+        let list = Report::Reset(View { nodes: nodes(list), ..View::complete([]) });
+        self.membership.handle_report(&name, list, now).unwrap();
+        self.follow();
+    }
+
     /// A part of the source answers with a complete list.
     pub(super) fn list_part(&mut self, part: &str, list: &str) {
         self.report(Report::Reset(View { nodes: nodes(list), ..View::complete([]) }.of_part(part)));

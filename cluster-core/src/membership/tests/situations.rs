@@ -143,6 +143,47 @@ fn the_service_does_not_select_the_local_pod() {
 }
 
 #[test]
+fn a_pod_leaves_one_of_two_services() {
+    let mut cluster = Scenario::with(NONE, "a b");
+    cluster.set_missing_is_leaving(true);
+    cluster.list("a b me");
+    cluster.add_service("canary", "a b me");
+    cluster.events.clear();
+
+    cluster.list("a");
+    cluster.check("a b");
+    cluster.wait(60);
+    cluster.check("a b");
+    assert_eq!(cluster.local_state(), "up");
+    assert!(cluster.events.iter().all(|event| event.kind != EventKind::NodeDown));
+}
+
+#[test]
+fn a_deselected_pod_still_finds_out_who_is_up_but_joins_no_erlang_cluster() {
+    for (connect, expected) in [(Tcp, "b"), (Beam, "b:discovered")] {
+        let mut cluster = Scenario::with(connect, "a");
+        cluster.set_missing_is_leaving(true);
+        cluster.list("a me");
+        cluster.accept("b");
+        cluster.list("b");
+        cluster.wait(10);
+        cluster.check(expected);
+    }
+}
+
+#[test]
+fn a_new_start_of_a_pod_is_not_up_before_its_source_has_answered() {
+    let mut cluster = Scenario::with(NONE, "a");
+    cluster.set_missing_is_leaving(true);
+    cluster.list("a me?");
+    cluster.restart();
+    cluster.set_local("me/2");
+    assert_eq!(cluster.local_state(), "down");
+    cluster.list("a me");
+    assert_eq!(cluster.local_state(), "up");
+}
+
+#[test]
 fn a_dead_machine_is_replaced_under_the_same_name() {
     let lose = |connect| {
         let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
@@ -199,7 +240,11 @@ fn only_a_serving_peer_shows_that_a_starting_node_has_joined() {
         cluster.list(list);
         cluster
     };
-    let has_joined = |cluster: &Scenario| cluster.membership.snapshot().unreached_peer().is_none();
+    let has_joined = |cluster: &Scenario| {
+        let snapshot = cluster.membership.snapshot();
+        let peers = snapshot.serving_peers();
+        peers.is_empty() || peers.iter().any(|peer| peer.has_been_reached())
+    };
 
     // There is nobody to join in a cold start, nor in a list that is about another service.
     assert!(has_joined(&start(NONE, "me? a? b% c!")));

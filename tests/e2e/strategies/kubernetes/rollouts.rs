@@ -88,6 +88,16 @@ fn a_starting_pod_is_ready_once_it_has_reached_a_serving_peer() {
 }
 
 #[test]
+fn a_pod_that_finds_not_even_itself_is_not_ready() {
+    let site = Site::new();
+    let host = start_joining(&site, free_port());
+    wait_readiness(&host, "no source lists this node");
+
+    site.api.apply(service().endpoints([starting(A)]));
+    wait_ready(&host);
+}
+
+#[test]
 fn peers_that_do_not_serve_hold_up_no_pod() {
     let site = Site::new();
 
