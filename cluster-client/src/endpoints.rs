@@ -15,6 +15,8 @@ pub struct ServiceQuery {
     pub service: String,
     /// A tag or a role that they must have. The endpoints of a role are never stale.
     pub tag: Option<String>,
+    /// Whether to list every instance whose daemon answers, healthy or not. It can't be combined with a tag.
+    pub peers: bool,
 }
 
 /// Response of `/v1/endpoints/SERVICE`.
@@ -54,14 +56,21 @@ impl ServiceQuery {
         Self { tag: Some(tag.to_owned()), ..self }
     }
 
+    /// Selects every instance whose daemon answers, even if it fails its health check or drains.
+    #[must_use]
+    pub fn with_peers(self) -> Self {
+        Self { peers: true, ..self }
+    }
+
     pub(crate) fn path(&self, follow: bool) -> String {
         let tag = self.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
-        format!("/v1/endpoints/{}?follow={follow}{tag}", encode(&self.service))
+        let peers = if self.peers { "&peers=true" } else { "" };
+        format!("/v1/endpoints/{}?follow={follow}{tag}{peers}", encode(&self.service))
     }
 }
 
 impl From<&str> for ServiceQuery {
     fn from(service: &str) -> Self {
-        Self { service: service.to_owned(), tag: None }
+        Self { service: service.to_owned(), tag: None, peers: false }
     }
 }

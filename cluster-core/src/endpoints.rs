@@ -32,7 +32,9 @@ pub enum Instances<'a> {
         /// A tag or a role that they must have.
         tag: Option<&'a str>,
     },
-    /// The members for which this function returns `true`.
+    /// The instances of this service whose daemons answer, healthy or not.
+    Peers(&'a str),
+    /// The members for which this function returns `true`, healthy or not.
     Nodes(&'a dyn Fn(&Member) -> bool),
 }
 
@@ -75,7 +77,9 @@ impl<'a> Selected<'a> {
                 Some(tag) if is_role => holds_role(snapshot, member, tag),
                 Some(tag) => member.attributes.lists(TAGS_ATTRIBUTE, tag),
             };
-            if is_wanted {
+            if !matches!(instances, Instances::Service { .. }) && member.answers() {
+                groups.up.push(member);
+            } else if is_wanted {
                 groups.add(member, reach.outage(member));
             }
         }
@@ -101,7 +105,7 @@ impl<'a> Selected<'a> {
             has_answer: !groups.up.is_empty() && !is_starting,
             is_source: &is_source,
             may_match: &|member| {
-                matches!(instances, Instances::Service { .. })
+                !matches!(instances, Instances::Nodes(_))
                     && member.attributes.get(SERVICE_ATTRIBUTE).is_none()
             },
         };
@@ -231,7 +235,9 @@ impl<'a> Instances<'a> {
     fn contains(self, snapshot: &Snapshot, member: &Member) -> bool {
         match (self, member.attributes.get(SERVICE_ATTRIBUTE)) {
             (Self::Nodes(is_instance), _) => is_instance(member),
-            (Self::Service { name, .. }, Some(service)) => service.eq_ignore_ascii_case(name),
+            (Self::Service { name, .. } | Self::Peers(name), Some(service)) => {
+                service.eq_ignore_ascii_case(name)
+            }
             _ if member.is_self => {
                 snapshot.topologies.iter().any(|(name, status)| status.includes_self && self.is_named(name))
             }
@@ -240,13 +246,13 @@ impl<'a> Instances<'a> {
     }
 
     fn is_named(self, topology: &TopologyName) -> bool {
-        matches!(self, Self::Service { name, .. } if topology.as_str().eq_ignore_ascii_case(name))
+        matches!(self, Self::Service { name, .. } | Self::Peers(name) if topology.as_str().eq_ignore_ascii_case(name))
     }
 
     fn tag(self) -> Option<&'a str> {
         match self {
             Self::Service { tag, .. } => tag,
-            Self::Nodes(_) => None,
+            Self::Peers(_) | Self::Nodes(_) => None,
         }
     }
 }

@@ -180,6 +180,20 @@ impl Member {
         self.state == MemberState::Up
     }
 
+    /// Whether the member's daemon answers, however its application is doing. Such a member is a *peer*.
+    #[must_use]
+    pub fn answers(&self) -> bool {
+        match self.reason_code() {
+            _ if self.is_self || self.is_up() => true,
+            _ if self.evidence.liveness.is_some() => false,
+            // A member only has these reasons while it shows signs of life, which may be heartbeats.
+            Some(ReasonCode::CheckFailed | ReasonCode::Draining) => true,
+            Some(ReasonCode::Left | ReasonCode::Unanswered | ReasonCode::Silent) => false,
+            // The other reasons come from a source or a connector, and say nothing about the daemon.
+            _ => self.evidence.answered,
+        }
+    }
+
     /// Returns the stable code of the reason for the state, if there is one.
     #[must_use]
     pub fn reason_code(&self) -> Option<ReasonCode> {

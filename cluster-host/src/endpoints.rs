@@ -15,7 +15,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns the current endpoints.
 pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
     let (_, snapshot) = log.snapshot();
-    let instances = Instances::Service { name: &query.service, tag: query.tag.as_deref() };
+    let instances = if query.peers {
+        Instances::Peers(&query.service)
+    } else {
+        Instances::Service { name: &query.service, tag: query.tag.as_deref() }
+    };
     let selected = Selected::new(&snapshot, instances, clock::now().instant)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
         let address = addresses.into_iter().next()?;

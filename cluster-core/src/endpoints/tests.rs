@@ -95,11 +95,12 @@ impl Daemon {
         self
     }
 
-    /// Compares the first address of each endpoint of `SERVICE` or `TAG.SERVICE`, without `10.0.0.`.
+    /// Compares the first address of each endpoint of `SERVICE`, `TAG.SERVICE` or `SERVICE.peers`, without `10.0.0.`.
     #[track_caller]
     fn check(&mut self, query: &str, expected: &str) -> &mut Self {
         let snapshot = self.membership.snapshot();
         let instances = match query.split_once('.') {
+            Some((name, "peers")) => Instances::Peers(name),
             Some((tag, name)) => Instances::Service { name, tag: Some(tag) },
             None => Instances::Service { name: query, tag: None },
         };
@@ -112,6 +113,17 @@ impl Daemon {
         });
         assert_eq!(actual.as_deref().unwrap_or("unknown"), expected);
         self
+    }
+}
+
+#[test]
+fn peers_are_the_instances_that_answer_whatever_their_health() {
+    for unhealthy in [node("d1").with_not_ready(), node("d1").with_leaving(), node("d1").with_failure("503")]
+    {
+        let mut daemon = Daemon::start(None, Snapshot::default(), start_time());
+        daemon.list().answer("d2 w3 w4").describe(unhealthy).wait(100);
+        daemon.check("d", "2").check("d.peers", "1 2");
+        daemon.lose("d1", Unreachable).check("d.peers", "2");
     }
 }
 

@@ -384,20 +384,26 @@ async fn events(
 struct EndpointsQuery {
     tag: Option<String>,
     #[serde(default)]
+    peers: bool,
+    #[serde(default)]
     follow: bool,
 }
 
 async fn service_endpoints(
     State(state): State<Arc<AppState>>,
     service: Result<Path<String>, PathRejection>,
-    Parameters(EndpointsQuery { tag, follow }): Parameters<EndpointsQuery>,
+    Parameters(EndpointsQuery { tag, peers, follow }): Parameters<EndpointsQuery>,
 ) -> Result<Response, Problem> {
     let Path(service) = service.map_err(|error| bad_request(error.body_text()))?;
     if let Some(tag) = tag.as_ref().filter(|tag| tag.is_empty() || tag.contains(',')) {
         return Err(bad_request(format!("tag {tag:?} is not valid; write one tag, such as primary")));
     }
+    if peers && tag.is_some() {
+        return Err(bad_request("peers can't be selected by tag; remove one of the two parameters"));
+    }
     let mut query = ServiceQuery::from(service.as_str());
     query.tag = tag;
+    query.peers = peers;
     state.backend.counters().serves_endpoints.store(true, Relaxed);
     if !follow {
         return respond_json(&endpoints::current(state.backend.log(), &query)?);

@@ -28,12 +28,13 @@ const NAMED_MAX: usize = 10;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The local node counts too. A saved member counts when it has answered since the restart of the daemon.
-With --state, other states count instead of up.
+With --state, other states count instead of up. With --peers, health doesn't matter.
 The command also waits for the daemon to start. If time runs out, it prints
 which members are missing and why, and the exit code is 1, or 3 if the daemon could not be reached.
 
 Examples:
   cluster-host wait --members 3
+  cluster-host wait --members 3 --peers --attribute service=db
   cluster-host wait --members 2 --topology office --timeout 5m --json")]
 pub(super) struct WaitArgs {
     /// Number of members
@@ -41,6 +42,9 @@ pub(super) struct WaitArgs {
     members: usize,
     #[command(flatten)]
     filter: FilterArgs,
+    /// Count every member whose daemon answers, even if it fails its health check
+    #[arg(long, conflicts_with = "state")]
+    peers: bool,
     /// Longest time to wait, such as 90s or 5m
     #[arg(long, value_name = "TIME", default_value = "60s")]
     timeout: ConfigDuration,
@@ -77,16 +81,21 @@ struct UnhealthyTopology {
     reason: Option<String>,
 }
 
-/// Current members: for each, whether it is up, or its state and the reason.
+/// Follows the current members.
 #[derive(Debug, Default)]
-pub(super) struct MembershipTracker(BTreeMap<NodeName, Result<(), (String, Option<String>)>>);
+pub(super) struct MembershipTracker {
+    /// For each member, whether it counts, or its state and the reason.
+    members: BTreeMap<NodeName, Result<(), (String, Option<String>)>>,
+    /// Whether it's enough for a member's daemon to answer.
+    counts_peers: bool,
+}
 
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let WaitArgs { api, members: wanted, filter, timeout, json } = args;
+    let WaitArgs { api, members: wanted, filter, peers, timeout, json } = args;
     let (client, timeout) = (api.client()?, timeout.get());
     let filter = &filter.parse()?;
     let deadline = clock::now().instant.checked_add(timeout);
-    let mut members = MembershipTracker::default();
+    let mut members = MembershipTracker { counts_peers: peers, ..MembershipTracker::default() };
     let mut waiting = Waiting { client: &client, filter, wanted, state: WaitState::Connecting };
     let reached = match deadline {
         Some(deadline) => tokio::time::timeout_at(deadline.into(), waiting.until_reached(&mut members)).await,
@@ -111,7 +120,13 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
         serde_json::to_writer(&mut *out, &outcome).map_err(std::io::Error::from)?;
         writeln!(out)?;
     } else {
-        writeln!(out, "{}", outcome.line(timeout, &filter.states))?;
+        let states = Vec::from_iter(filter.states.iter().map(|state| state.as_str())).join(" or ");
+        let condition = match states.as_str() {
+            "" if peers => "answering",
+            "" => "up",
+            states => states,
+        };
+        writeln!(out, "{}", outcome.line(timeout, condition))?;
     }
     out.flush()?;
     Ok(if reached { Exit::Success } else { Exit::Negative })
@@ -162,7 +177,7 @@ impl Waiting<'_> {
     async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<bool, ClientError> {
         members.replace(&current.members, self.filter);
         for name in &current.unconfirmed {
-            if let Some(member @ Ok(())) = members.0.get_mut(name) {
+            if let Some(member @ Ok(())) = members.members.get_mut(name) {
                 *member = Err((
                     "saved".to_owned(),
                     Some("it has not answered since the daemon restarted".to_owned()),
@@ -207,7 +222,16 @@ async fn unhealthy(
 
 impl MembershipTracker {
     fn replace(&mut self, members: &[Arc<Member>], filter: &MemberFilter) {
-        self.0 = members.iter().map(|member| (member.name.clone(), check_member(member, filter))).collect();
+        self.members.clear();
+        for member in members {
+            self.insert(member, filter);
+        }
+    }
+
+    fn insert(&mut self, member: &Member, filter: &MemberFilter) {
+        let is_peer = self.counts_peers && member.answers() && filter.matches(member);
+        let verdict = if is_peer { Ok(()) } else { check_member(member, filter) };
+        self.members.insert(member.name.clone(), verdict);
     }
 
     /// Applies an event.
@@ -215,21 +239,19 @@ impl MembershipTracker {
         match update {
             Update::Resync(resync) => self.replace(&resync.members, filter),
             Update::Event(event) => match (&event.member, &event.node) {
-                (Some(member), _) => {
-                    self.0.insert(member.name.clone(), check_member(member, filter));
-                }
-                (None, Some(node)) => drop(self.0.remove(node)),
+                (Some(member), _) => self.insert(member, filter),
+                (None, Some(node)) => drop(self.members.remove(node)),
                 (None, None) => {}
             },
         }
     }
 
     fn up(&self) -> usize {
-        self.0.values().filter(|member| member.is_ok()).count()
+        self.members.values().filter(|member| member.is_ok()).count()
     }
 
     pub(super) fn outcome(&self, wanted: usize, reached: bool) -> WaitResult {
-        let missing = self.0.iter().filter_map(|(name, member)| {
+        let missing = self.members.iter().filter_map(|(name, member)| {
             let (state, reason) = member.as_ref().err()?.clone();
             Some(MissingMember { name: name.to_string(), state, reason })
         });
@@ -273,9 +295,7 @@ fn is_certain(connection: ConnectionState) -> bool {
 
 impl WaitResult {
     /// Returns the result in one line, with the missing members and the reasons.
-    pub(super) fn line(&self, timeout: Duration, states: &[MemberState]) -> String {
-        let states: Vec<_> = states.iter().map(|state| state.as_str()).collect();
-        let states = if states.is_empty() { "up".to_owned() } else { states.join(" or ") };
+    pub(super) fn line(&self, timeout: Duration, states: &str) -> String {
         let is_up = |number: usize| format!("{} {states}", if number == 1 { "is" } else { "are" });
         let others = format!("; not {states}: ");
         if self.reached {

@@ -69,7 +69,7 @@ impl<'a> Directory<'a> {
         hash.finalize()
     }
 
-    fn find(self, instances: Instances<'_>) -> Found<'a> {
+    pub(super) fn find(self, instances: Instances<'_>) -> Found<'a> {
         let Ok(Selected { endpoints, .. }) = Selected::new(self.snapshot, instances, self.now.instant) else {
             return Found::Unknown;
         };

@@ -6,6 +6,7 @@ use std::{
     sync::{Mutex, Once, PoisonError},
 };
 
+use cluster_core::Instances;
 use hickory_proto::{
     ProtoError,
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
@@ -144,6 +145,7 @@ impl Responder {
                 None
             }
             Some(QuerySubject::Service(service)) => Some(directory.service(&service)),
+            Some(QuerySubject::Peers(service)) => Some(directory.find(Instances::Peers(&service))),
             Some(QuerySubject::Node(label)) => Some(directory.node(&label)),
             Some(QuerySubject::Address(ip)) => {
                 response

@@ -11,6 +11,8 @@ pub(super) enum QuerySubject {
     Parent,
     /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`. `TAG.NAME.service` and `_NAME._TAG.service` have `TAG.NAME`.
     Service(String),
+    /// `NAME.peers`, which Consul doesn't have.
+    Peers(String),
     /// `NAME.node`.
     Node(String),
     /// `HEX.addr`, the target of an SRV record. It needs no member, so it resolves while the members are unknown.
@@ -26,7 +28,7 @@ impl QuerySubject {
         }
         match (name, name.rsplit_once('.')) {
             ("", _) => Some(Self::Apex),
-            ("service" | "_tcp" | "node" | "addr", _) => Some(Self::Parent),
+            ("service" | "_tcp" | "peers" | "node" | "addr", _) => Some(Self::Parent),
             (_, Some((labels, "service"))) => {
                 Some(match labels.strip_prefix('_').map(|it| it.split_once("._")) {
                     Some(Some((service, tag))) => Self::Service(format!("{tag}.{service}")),
@@ -34,6 +36,7 @@ impl QuerySubject {
                     None => Self::Service(labels.to_owned()),
                 })
             }
+            (_, Some((service, "peers"))) => Some(Self::Peers(service.to_owned())),
             (_, Some((node, "node"))) => Some(Self::Node(node.to_owned())),
             (_, Some((digits, "addr"))) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
                 match digits.len() {

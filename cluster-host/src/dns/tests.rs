@@ -120,7 +120,9 @@ fn answers_the_names_of_consul() {
     zone.add("web", "web-1@h", &["10.0.0.1:80", "[fd00::1]:80", "10.1.0.1:80"]);
     zone.add("web", "web-2@h", &["10.0.0.1:81"]);
     zone.add("web", "shop@10.0.0.3", &[]).attributes = [("service", "My.Shop")].into_iter().collect();
-    zone.add("web", "web-4@h", &["10.0.0.4:80"]).state = MemberState::Leaving;
+    let draining = zone.add("web", "web-4@h", &["10.0.0.4:80"]);
+    (draining.state, draining.reason) = (MemberState::Leaving, Some(ReasonCode::Draining.because("")));
+    zone.add_down("web", "web-5@10.0.0.5", ReasonCode::Left);
     zone.add("db", "db@h", &["fd00::5", "[fd00::5]:5432"]).attributes =
         [("tags", "primary")].into_iter().collect();
     let web = "1 1 80 0a000001.addr.consul., 1 1 81 0a000001.addr.consul.";
@@ -139,7 +141,11 @@ fn answers_the_names_of_consul() {
         ("0a000001.addr.consul", AAAA, "NoError"),
         ("web-2.node.consul", A, "10.0.0.1"),
         ("shop-10-0-0-3.node.consul", A, "10.0.0.3"),
-        ("web-4.node.consul", A, "NXDomain"),
+        ("web-4.node.consul", A, "10.0.0.4"),
+        ("web-5.node.consul", A, "NXDomain"),
+        ("web.peers.consul", A, "10.0.0.1, 10.0.0.4"),
+        ("other.peers.consul", A, "NXDomain"),
+        ("peers.consul", A, "NoError"),
         ("other.service.consul", A, "NXDomain"),
         ("0a0000.addr.consul", A, "NXDomain"),
         ("web.consul", A, "NXDomain"),

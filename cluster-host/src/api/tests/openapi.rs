@@ -207,6 +207,7 @@ fn endpoints(schemas: &mut Schemas) -> Value {
     let parameters = json!([
         { "name": "service", "in": "path", "required": true, "schema": { "type": "string" }, "description": "Name of the service." },
         query("tag", &json!({ "type": "string" }), "Return only instances with this word in their attribute tags."),
+        query("peers", &json!({ "type": "boolean", "default": false }), "Return every instance whose daemon answers, healthy or not."),
         query("follow", &json!({ "type": "boolean", "default": false }), "Whether to send each change as an event."),
     ]);
     let mut content = schemas.json::<Endpoints>();

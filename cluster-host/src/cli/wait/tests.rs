@@ -17,7 +17,14 @@ fn api_args(address: Address) -> ApiArgs {
 
 fn args(server: &Server, members: usize, timeout: Duration) -> WaitArgs {
     let api = api_args(server.address.clone().into());
-    WaitArgs { api, members, filter: FilterArgs::default(), timeout: timeout.into(), json: false }
+    WaitArgs {
+        api,
+        members,
+        filter: FilterArgs::default(),
+        peers: false,
+        timeout: timeout.into(),
+        json: false,
+    }
 }
 
 async fn waited(args: WaitArgs) -> (Exit, String) {
@@ -115,6 +122,7 @@ async fn fails_if_the_daemon_does_not_run_or_does_not_respond() {
         api,
         members: 1,
         filter: FilterArgs::default(),
+        peers: false,
         timeout: SOON.into(),
         json: false,
     })
@@ -131,7 +139,7 @@ fn check(events: &[Event], topology: Option<&str>, expected: &Expect) {
     for event in events {
         members.apply(&Update::Event(event.clone()), &filter);
     }
-    expected.assert_eq(&members.outcome(9, false).line(Duration::from_secs(60), &[]));
+    expected.assert_eq(&members.outcome(9, false).line(Duration::from_secs(60), "up"));
 }
 
 #[test]
