@@ -7,8 +7,9 @@
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.
 //! - [`EventLog`] stores the events. A subscriber that was interrupted continues at its cursor.
 //! - [`Selected`] has the endpoints of a service: the instances that should receive its requests.
+//! - [`formation`] decides whether an instance of a clustered program founds a cluster or joins one.
 //!
-//! The last three need the default feature `membership`, which plugins leave out.
+//! The last four need the default feature `membership`, which plugins leave out.
 
 #![cfg_attr(
     not(feature = "membership"),
@@ -32,6 +33,8 @@ mod endpoints;
 mod event;
 #[cfg(feature = "membership")]
 mod explanation;
+#[cfg(feature = "membership")]
+pub mod formation;
 mod health;
 #[cfg(feature = "serde")]
 mod json;

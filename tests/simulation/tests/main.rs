@@ -3,6 +3,7 @@
 
 mod deployments;
 mod detector;
+mod formation;
 mod gossip;
 mod guard;
 mod overload;
