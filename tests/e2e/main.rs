@@ -9,6 +9,7 @@ mod cli;
 mod connectors;
 mod daemon;
 mod deployment;
+mod forming;
 mod guide;
 mod harness;
 mod imports;

@@ -12,6 +12,7 @@ mod explain;
 mod filter;
 mod follow;
 mod forget;
+mod form;
 mod hooks;
 mod keygen;
 pub(crate) mod logging;
@@ -100,6 +101,7 @@ enum CliCommand {
     Topologies(topologies::TopologiesArgs),
     Reload(reload::ReloadArgs),
     Wait(wait::WaitArgs),
+    Form(form::FormArgs),
     Ready(ready::ReadyArgs),
     Drain(node::DrainArgs),
     Attributes(node::AttributesArgs),
@@ -152,7 +154,7 @@ pub(super) struct RunArgs {
 }
 
 // Without a doc comment, which would replace the description of the command.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection to the daemon")]
 struct ApiArgs {
     /// Address of the daemon [default: see 'cluster-host run --help']
@@ -265,6 +267,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Hooks(args) => request(async |out| hooks::run(args, out).await).into(),
         CliCommand::Reload(args) => request(async |out| reload::run(args, out).await).into(),
         CliCommand::Wait(args) => request(async |out| wait::run(args, out).await).into(),
+        CliCommand::Form(args) => request(async |_| form::run(args).await).into(),
         CliCommand::Ready(args) => request(async |out| ready::run(args, out).await).into(),
     }
 }
@@ -337,6 +340,8 @@ enum CommandError {
     Credentials(#[from] CredentialFileError),
     #[error(transparent)]
     Filter(#[from] FilterError),
+    #[error("{0:#}")]
+    Unusable(#[from] anyhow::Error),
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
@@ -351,7 +356,7 @@ impl CommandError {
                 _ => Exit::Unreachable,
             },
             Self::NoResponse(_) => Exit::Unreachable,
-            Self::Credentials(_) | Self::Filter(_) => Exit::Usage,
+            Self::Credentials(_) | Self::Filter(_) | Self::Unusable(_) => Exit::Usage,
             // The reader of the output has ended, as `head` does.
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Success,
             Self::Output(_) => Exit::Negative,

@@ -316,6 +316,7 @@ fn help_of_each_command_has_an_example() {
           topologies   Show the health and the counters of each topology
           reload       Reload the configuration and the plugins
           wait         Wait until a number of members are up
+          form         Start a program such as etcd as one cluster with the other instances
           ready        Check whether the daemon is ready
           drain        Take the local node out of service
           attributes   Change the attributes of the local node, and print all of them
@@ -371,6 +372,11 @@ fn invalid_arguments_are_rejected() {
         ("members --api ftp://a:1", "use unix:PATH, http://HOST:PORT or https://HOST:PORT"),
         ("members --cert c.pem", "--key <FILE>"),
         ("explain", "<NODE>"),
+        ("form --data d -- etcd", "--expect <N>"),
+        ("form --expect 0 --data d -- etcd", "1..=15"),
+        ("form --expect 3 --data d", "<COMMAND>"),
+        ("form --expect 3 --data d --format {ip} -- etcd", "write {host}"),
+        ("wait --members 3 --peers --state up", "cannot be used with"),
         ("doctor --node a", "invalid value 'a'"),
         ("doctor --without-daemon --api unix:x", "cannot be used with"),
         ("", "Usage:"),

@@ -9,7 +9,11 @@ use hickory_proto::{
 use test_support::wait_for;
 
 pub(crate) fn query(service: &str, kind: RecordType) -> Vec<u8> {
-    let name = Name::from_ascii(format!("{service}.service.cluster.internal.")).unwrap();
+    query_name(&format!("{service}.service"), kind)
+}
+
+fn query_name(name: &str, kind: RecordType) -> Vec<u8> {
+    let name = Name::from_ascii(format!("{name}.cluster.internal.")).unwrap();
     let mut query = Message::query();
     query.metadata.recursion_desired = true;
     query.add_query(Query::query(name, kind)).to_vec().unwrap()
@@ -32,13 +36,18 @@ pub(crate) fn ask(port: u16, service: &str) -> String {
     ask_for(port, service, RecordType::SRV)
 }
 
-/// Sends a query by UDP until a response arrives.
+/// Returns the [`summary`] of a service's records of one type.
 pub(crate) fn ask_for(port: u16, service: &str, kind: RecordType) -> String {
+    ask_name(port, &format!("{service}.service"), kind)
+}
+
+/// Sends a query for any name in the domain by UDP, until a response arrives.
+pub(crate) fn ask_name(port: u16, name: &str, kind: RecordType) -> String {
     wait_for("a response", || {
         let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
         socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         socket.connect(("127.0.0.1", port)).unwrap();
-        let bytes = socket.send(&query(service, kind)).and_then(|_| socket.recv(&mut buffer)).ok()?;
+        let bytes = socket.send(&query_name(name, kind)).and_then(|_| socket.recv(&mut buffer)).ok()?;
         Some(summary(&buffer[..bytes]))
     })
 }

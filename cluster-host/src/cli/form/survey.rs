@@ -1,0 +1,212 @@
+//! Exchanges ballots with the other instances through the daemon, and explains what is holding things up.
+
+use std::{fmt::Write as _, sync::Arc};
+
+use cluster_client::{NodeUpdate, UpdatedNode};
+use cluster_core::{
+    Member, MemberState, SERVICE_ATTRIBUTE,
+    formation::{Ballot, DiskId, Outlook, Step},
+    host_and_port,
+};
+
+use crate::cli::{ApiArgs, CommandError, output::headline};
+
+/// Attribute with an instance's ballot, as JSON.
+const BALLOT_ATTRIBUTE: &str = "form";
+/// Attribute in which an operator lists the disks that are lost for good. It can be set on any instance.
+const LOST_ATTRIBUTE: &str = "form_lost";
+/// Limit on the instances in a message.
+const NAMED_MAX: usize = 20;
+
+/// The instances of the local service, as the daemon sees them at one moment.
+pub(super) struct Survey {
+    ballot: Ballot,
+    local: UpdatedNode,
+    others: Vec<Instance>,
+    lost: Vec<DiskId>,
+    /// Whether every topology has answered.
+    is_complete: bool,
+}
+
+struct Instance {
+    member: Arc<Member>,
+    ballot: Option<Ballot>,
+    answers: bool,
+    is_running: bool,
+}
+
+/// Makes sure that the local node has this ballot, or none.
+pub(super) async fn publish(api: &ApiArgs, ballot: Option<&Ballot>) -> Result<UpdatedNode, CommandError> {
+    // The default socket depends on which daemon is running, so look for it each time.
+    let client = api.clone().client()?;
+    let wanted = ballot.map(|ballot| serde_json::json!(ballot).to_string());
+
+    let local = client.update_node(&NodeUpdate::default()).await?;
+    if local.member.attributes.get(BALLOT_ATTRIBUTE) == wanted.as_deref() {
+        return Ok(local);
+    }
+    Ok(client.update_node(&NodeUpdate::attributes([(BALLOT_ATTRIBUTE, wanted.as_deref())])).await?)
+}
+
+impl Survey {
+    /// Publishes the local ballot, and reads those of the others.
+    pub(super) async fn take(api: &ApiArgs, ballot: &Ballot) -> Result<Self, CommandError> {
+        let local = publish(api, Some(ballot)).await?;
+        let list = api.clone().client()?.members().await?;
+
+        // If this node isn't up without its program, then being up means that the program runs. That reveals a cluster
+        // which was started without `form`.
+        let has_check = matches!(local.member.state, MemberState::Discovered | MemberState::Down);
+
+        let mut others = Vec::new();
+        let mut lost = Vec::new();
+        for member in list.members {
+            // A listed node that has never answered may turn out to be an instance, so it's worth a mention.
+            let is_undescribed = !member.answers() && member.attributes.get(SERVICE_ATTRIBUTE).is_none();
+            if !member.has_same_service(&local.member) && !is_undescribed {
+                continue;
+            }
+
+            let ballot = member.attributes.get(BALLOT_ATTRIBUTE);
+            let ballot: Option<Ballot> = ballot.and_then(|json| serde_json::from_str(json).ok());
+            lost.extend(
+                member.attributes.list(LOST_ATTRIBUTE).filter_map(|disk| disk.parse::<DiskId>().ok()),
+            );
+            lost.extend(ballot.iter().flat_map(|ballot| &ballot.lost));
+
+            // A member without an incarnation is only up because a list says so.
+            let has_started =
+                ballot.as_ref().map_or_else(|| has_check && member.incarnation.is_some(), |it| it.started);
+            let answers = member.answers() && !list.unconfirmed.contains(&member.name);
+            let is_running = answers && has_started && member.is_up();
+            if !member.is_self {
+                others.push(Instance { member, ballot, answers, is_running });
+            }
+        }
+        Ok(Self { ballot: ballot.clone(), local, others, lost, is_complete: list.complete })
+    }
+
+    /// Applies the rule. `is_quiet` says whether the same instances have been answering for a while.
+    pub(super) fn step(&self, is_quiet: bool) -> Step {
+        self.ballot.step(Outlook {
+            ballots: &Vec::from_iter(self.others.iter().filter_map(|it| it.ballot.clone())),
+            answering: &Vec::from_iter(self.answering().filter_map(Instance::disk)),
+            lost: &self.lost,
+            is_running: self.others.iter().any(|it| it.is_running),
+            is_settled: is_quiet && self.is_complete,
+        })
+    }
+
+    pub(super) fn own_address(&self) -> String {
+        address(&self.local.member)
+    }
+
+    /// Returns the addresses of all instances that answer, including this one.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        self.addresses_where(|_| true)
+    }
+
+    /// Returns the addresses of some founders, one of which is this instance.
+    pub(super) fn addresses_of(&self, founders: &[DiskId]) -> Vec<String> {
+        self.addresses_where(|it| {
+            it.disk().is_some_and(|disk| disk != self.ballot.disk && founders.contains(&disk))
+        })
+    }
+
+    /// Returns the addresses of the instances whose program is running.
+    pub(super) fn running(&self) -> Vec<String> {
+        self.others.iter().filter(|it| it.is_running).map(|it| address(&it.member)).collect()
+    }
+
+    fn addresses_where(&self, is_wanted: impl Fn(&Instance) -> bool) -> Vec<String> {
+        let members = self.answering().filter(|it| is_wanted(it)).map(|it| &it.member);
+        let mut addresses = Vec::from_iter(members.chain([&self.local.member]).map(|it| address(it)));
+        addresses.sort();
+        addresses
+    }
+
+    fn answering(&self) -> impl Iterator<Item = &Instance> {
+        self.others.iter().filter(|it| it.answers)
+    }
+
+    /// Says what a step is waiting for, with a line for each of the other instances.
+    pub(super) fn explain(&self, step: &Step) -> String {
+        let mut text = match step {
+            Step::AwaitVotes(_) => "waiting for the other founders' votes".to_owned(),
+            Step::AwaitCluster => "waiting for a running instance to join".to_owned(),
+            _ => format!("waiting for {} founders", self.ballot.expect),
+        };
+        let mut add = |line: &str| {
+            let _written = write!(text, "\n  {}", headline(line));
+        };
+
+        for instance in self.others.iter().take(NAMED_MAX) {
+            add(&format!("{} {}", instance.member.name, self.describe(instance)));
+        }
+        let undiscovered = self.ballot.expect.saturating_sub(self.others.len() + 1);
+        if undiscovered > 0 {
+            add(&format!("{undiscovered} more not discovered yet; if that lasts, run 'cluster-host doctor'"));
+        }
+        if !self.is_complete {
+            add("a topology hasn't answered yet; see 'cluster-host topologies'");
+        }
+        if !self.local.announced {
+            add(
+                "the daemon can't reach the others with this node's vote; add [failure_detector] to its config file",
+            );
+        }
+        if self.lost.contains(&self.ballot.disk) {
+            add("this node's disk was declared lost, so it can only join");
+        }
+
+        if let Step::AwaitVotes(missing) = step {
+            let is_gone = |disk: &&DiskId| !self.answering().any(|it| it.disk() == Some(**disk));
+            let gone = Vec::from_iter(missing.iter().filter(is_gone).map(ToString::to_string)).join(",");
+            if !gone.is_empty() {
+                add(&format!("the vote can't end without disk {gone}, so bring it back if you can"));
+                add(
+                    "if it's lost for good, and its machine is off or wiped, run this on any waiting machine:",
+                );
+                add(&format!("  cluster-host attributes {LOST_ATTRIBUTE}={gone}"));
+            }
+        }
+        text
+    }
+
+    fn describe(&self, instance: &Instance) -> String {
+        let Member { state, reason, .. } = &*instance.member;
+        let state = reason.as_ref().map_or_else(|| state.to_string(), |reason| format!("{state}: {reason}"));
+        let Some(Ballot { disk, expect, started, .. }) = instance.ballot else {
+            return format!("isn't running 'cluster-host form' ({state})");
+        };
+
+        let situation = if self.lost.contains(&disk) {
+            "was declared lost".to_owned()
+        } else if !instance.answers {
+            format!("doesn't answer ({state})")
+        } else if disk == self.ballot.disk {
+            "has a copy of this node's data directory; empty one of the two".to_owned()
+        } else if started {
+            format!("has started ({state})")
+        } else if expect == 0 {
+            "has --join-only".to_owned()
+        } else if expect != self.ballot.expect {
+            format!("has --expect {expect}")
+        } else {
+            "is waiting too".to_owned()
+        };
+        format!("(disk {disk}) {situation}")
+    }
+}
+
+impl Instance {
+    fn disk(&self) -> Option<DiskId> {
+        Some(self.ballot.as_ref()?.disk)
+    }
+}
+
+/// Returns a member's first address with a port, or else its first one.
+fn address(member: &Member) -> String {
+    let addresses = member.addresses_or_host();
+    addresses.min_by_key(|address| host_and_port(address).1.is_none()).unwrap_or_default().to_owned()
+}

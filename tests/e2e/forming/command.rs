@@ -1,0 +1,169 @@
+//! The command's promises, with several daemons on this machine. They use gossip without the failure detector.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use super::instance::{Instance, PROGRAM};
+use crate::harness::{host::Launch, lan::Lan};
+
+/// Starts the daemon of `db-NUMBER`. `node` has more lines for its table `[node]`.
+fn boot(lan: &Lan, number: usize, node: &str) -> Instance {
+    let host = if number == 3 { "[fd00::3]".to_owned() } else { format!("10.0.0.{number}") };
+    let keys = format!("[node]\nservice = 'db'\naddresses = ['{host}:700{number}']\n{node}");
+    let config = lan.config(&format!("db-{number}@127.0.0.1"), "").replace("[node]", &keys);
+    Instance::boot(Launch { config, plugins: lan.plugins.path().to_owned(), ..Launch::default() })
+}
+
+#[test]
+fn three_instances_found_a_cluster_and_a_fourth_joins_it() {
+    let lan = Lan::new();
+    let options = "--expect 3 --format {host}=http://{host}:{port}";
+    let entries =
+        ["10.0.0.1=http://10.0.0.1:7001", "10.0.0.2=http://10.0.0.2:7002", "fd00::3=http://[fd00::3]:7003"];
+    let mut founders = [1, 2, 3].map(|number| boot(&lan, number, "CHECK"));
+
+    // Neither a drain nor what a package and a file system leave behind keeps an instance from founding.
+    founders[2].daemon.members();
+    assert!(founders[2].daemon.cli("drain --hold").status.success());
+    fs::create_dir_all(founders[0].path("data/member/wal")).unwrap();
+    fs::create_dir(founders[0].path("data/lost+found")).unwrap();
+
+    for founder in &mut founders {
+        founder.form(options);
+    }
+    for (founder, entry) in founders.iter().zip(entries) {
+        let start = founder.start();
+        assert_eq!([&*start.kind, &start.peers, &start.first], ["new", &entries.join(","), "10.0.0.1"]);
+        assert_eq!(start.own_entry, entry);
+        assert_eq!(start.address, entry.split_once('=').unwrap().0);
+        assert_eq!(start.pid, founder.process().id(), "the program replaces the command");
+    }
+
+    let mut fourth = boot(&lan, 4, "CHECK");
+    fourth.daemon.wait("two running instances", |view| view.up().len() == 2);
+    fourth.form("--join-only");
+    let start = fourth.start();
+    assert_eq!([start.kind, start.peers, start.first], ["join", "10.0.0.1,10.0.0.2,10.0.0.4", "10.0.0.1"]);
+}
+
+#[test]
+fn a_restart_needs_neither_the_peers_nor_the_daemon() {
+    let lan = Lan::new();
+    let mut pair = [1, 2].map(|number| boot(&lan, number, "CHECK"));
+    for instance in &mut pair {
+        instance.form("--expect 2");
+    }
+    assert_eq!(pair.each_ref().map(|instance| instance.start().kind), ["new", "new"]);
+    let [mut survivor, other] = pair;
+    drop(other);
+
+    // A frozen daemon accepts connections, and never answers.
+    for signal in [Signal::STOP, Signal::KILL] {
+        survivor.daemon.signal(signal);
+        survivor.form("--expect 2");
+        let start = survivor.start();
+        assert_eq!([start.kind, start.peers, start.address], ["restart", "10.0.0.1,10.0.0.2", "10.0.0.1"]);
+    }
+
+    fs::write(survivor.path("data/cluster-host-form.json"), "damaged").unwrap();
+    survivor.form_with("--expect 2", "echo this is a $CLUSTER_START; exec sleep 1000");
+    survivor.process().wait_line("warning: cannot read data/cluster-host-form.json");
+    survivor.process().wait_line("this is a restart");
+}
+
+/// Without a health check, only the ballot shows that the program runs.
+#[test]
+fn a_daemon_that_has_lost_its_state_learns_again_that_the_cluster_exists() {
+    let lan = Lan::new();
+    let mut first = boot(&lan, 1, "");
+    first.form("--expect 1");
+    assert_eq!(first.start().kind, "new");
+    first.daemon.kill();
+    first.daemon.restart();
+
+    let mut second = boot(&lan, 2, "");
+    second.wait_ballots(1);
+    second.form("--expect 1");
+    assert_eq!(second.start().kind, "join");
+}
+
+#[test]
+fn a_cluster_that_was_started_without_form_is_joined() {
+    let lan = Lan::new();
+    let running = boot(&lan, 1, "CHECK");
+    fs::write(running.path("healthy"), "").unwrap();
+
+    let mut added = boot(&lan, 2, "CHECK");
+    added.daemon.wait("the running instance", |view| view.up().len() == 1);
+    added.form("--expect 1");
+    let start = added.start();
+    assert_eq!([start.kind, start.first], ["join", "10.0.0.1"]);
+}
+
+#[test]
+fn a_failed_first_start_is_repeated_unless_it_had_written_data() {
+    let lan = Lan::new();
+    let mut pair = [1, 2].map(|number| boot(&lan, number, "CHECK"));
+    for instance in &mut pair {
+        instance.form_with("--expect 2", "exit 7");
+    }
+    assert_eq!(pair.each_ref().map(|instance| instance.process().wait().code()), [Some(7); 2]);
+
+    // If either became healthy, the other could rightly join it.
+    let unhealthy = PROGRAM.replace(" healthy", "");
+    for instance in &mut pair {
+        instance.form_with("--expect 2", &unhealthy);
+    }
+    assert_eq!(pair.each_ref().map(|instance| instance.start().kind), ["new", "new"]);
+
+    let [wiped, _] = &mut pair;
+    let record = || fs::read_to_string(wiped.path("data/cluster-host-form.json")).unwrap();
+    wiped
+        .process()
+        .wait_for("a note about the data", || record().contains("\"has_had_data\":true").then_some(()));
+    wiped.stop();
+    fs::remove_file(wiped.path("data/db")).unwrap();
+    wiped.assert_waits("--expect 2");
+}
+
+#[test]
+fn says_who_is_missing_and_withdraws_after_a_signal() {
+    let lan = Lan::new();
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|number| boot(&lan, number, "CHECK"));
+    first.form("--expect 4");
+    first.process().wait_line("db-2@127.0.0.1 isn't running 'cluster-host form'");
+    first.process().wait_line("1 more not discovered yet");
+
+    second.form("--expect 3");
+    first.process().wait_line("has --expect 3");
+
+    fs::create_dir(third.path("data")).unwrap();
+    let record = "data/cluster-host-form.json";
+    fs::copy(first.path(record), third.path(record)).unwrap();
+    third.form("--expect 4");
+    first.process().wait_line("has a copy of this node's data directory");
+
+    let rival = first.spawn("--expect 4", PROGRAM);
+    assert_eq!(rival.wait().code(), Some(2));
+    assert!(rival.log().contains("give each instance its own directory"), "{}", rival.log());
+
+    for (instance, signal) in [(&second, Signal::TERM), (&third, Signal::INT)] {
+        instance.process().signal(signal);
+        assert_eq!(instance.process().wait().code(), Some(1));
+    }
+    first.wait_ballots(1);
+}
+
+#[test]
+fn copies_of_one_disk_do_not_count_as_several_founders() {
+    let lan = Lan::new();
+    let [mut original, mut copy] = [1, 2].map(|number| boot(&lan, number, "CHECK"));
+    original.form("--expect 2");
+    copy.wait_ballots(1);
+
+    let record = "data/cluster-host-form.json";
+    fs::create_dir(copy.path("data")).unwrap();
+    fs::copy(original.path(record), copy.path(record)).unwrap();
+    copy.assert_waits("--expect 2");
+}

@@ -1,0 +1,36 @@
+//! Peers in DNS, in the API and in `wait`.
+
+use hickory_proto::rr::RecordType;
+
+use super::instance::Instance;
+use crate::harness::{dns::ask_name, host::outcome, lab};
+
+/// The health checks of etcd and NATS only pass once the instances have found each other.
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn instances_find_each_other_before_any_of_them_is_healthy() {
+    lab::run(3, |lab| {
+        let boot = |machine| Instance::boot_in(lab, machine, "dns.listen = '127.0.0.1:8600'");
+        let [first, _second, third] = [1, 2, 3].map(boot);
+        let daemon = &first.daemon;
+        let wait_dns = |name: &str, expected: &str| {
+            let ask = || lab.within(1, || ask_name(8600, name, RecordType::A));
+            daemon.wait_for(&format!("{name} to be {expected}"), || (ask() == expected).then_some(()));
+        };
+
+        let waited = outcome(&daemon.cli("wait --members 3 --peers --attribute service=db"));
+        assert_eq!((waited.0, waited.1.as_str()), (Some(0), "3 members are answering\n"));
+        wait_dns("db.peers", "10.77.0.1 10.77.0.2 10.77.0.3");
+        wait_dns("db.service", "NXDomain");
+        wait_dns("db-10-77-0-1.node", "10.77.0.1");
+        daemon.wait_for("three peers in the API", || {
+            daemon.get("/v1/endpoints/db?peers=true")["endpoints"].get(2).cloned()
+        });
+        assert_eq!(daemon.client().get("/v1/endpoints/db?peers=true&tag=a").unwrap().status(), 400);
+
+        drop(third);
+        wait_dns("db.peers", "10.77.0.1 10.77.0.2");
+        let (code, line, _) = outcome(&daemon.cli("wait --members 3 --peers --timeout 5s"));
+        assert!(code == Some(1) && line.contains("not answering: db@10.77.0.3"), "{line}");
+    });
+}
