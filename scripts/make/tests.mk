@@ -128,7 +128,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-elixir-real test-netsplits workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-forming test-elixir-real test-netsplits workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -139,6 +139,11 @@ test-servers: debug setup-real
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
 	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+
+.PHONY: test-forming
+test-forming: debug setup-real ## Form clusters of etcd and NATS with the guide's recipes. Needs micromamba. Options: FORMING, such as --help
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh python3 -B benches/failure_detection/forming.py \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(FORMING)
 
 .PHONY: test-elixir-real
 test-elixir-real: export MIX_COMPILE_OPTIONS = --warnings-as-errors

@@ -95,6 +95,7 @@ real)
     conda_environment caddy caddy=2.11.2
     # conda-forge has none of these.
     { has haproxy && has dnsmasq && has unbound; } || unpack haproxy dnsmasq-base unbound
+    has nats-server || unpack nats-server
     conda_environment python python=3.12 pip
     "${tools%/*}/real/python/bin/pip" install --quiet --root-user-action=ignore openapi-python-client==0.29.1
     conda_environment beam erlang=29.0.1 elixir=1.19.5 gleam=1.14.0 postgresql=17
