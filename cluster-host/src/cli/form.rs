@@ -131,9 +131,13 @@ impl Formation {
             Ok(Ok(survey)) => self.record.note_peers(survey.own_address(), &survey.addresses()),
             Ok(Err(error)) => self.report(format!("warning: using the saved peers, if any: {error}")),
             Err(_elapsed) => {
-                self.report("warning: using the saved peers, if any: the daemon doesn't respond".into())
+                self.report("warning: using the saved peers, if any: the daemon doesn't respond".into());
             }
         }
+        self.save_or_warn();
+    }
+
+    fn save_or_warn(&mut self) {
         if let Err(error) = self.record.write(&self.args.data) {
             self.report(format!("warning: {error:#}"));
         }
@@ -289,9 +293,7 @@ impl Formation {
             // From now on, an empty directory means that the data is lost, and not that the first start has failed.
             if !self.record.has_had_data && matches!(find_data(&self.args.data), Ok(Some(_))) {
                 self.record.note_data();
-                if let Err(error) = self.record.write(&self.args.data) {
-                    self.report(format!("warning: {error:#}"));
-                }
+                self.save_or_warn();
             }
 
             match timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, Some(&self.record.ballot))).await {

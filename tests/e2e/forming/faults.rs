@@ -56,6 +56,7 @@ fn a_fourth_machine_arrives_in_the_middle_of_the_vote() {
     lab::run(4, |lab| {
         let mut instances = boot(lab, 1..=4);
         hold_up_vote(&mut instances[1..]);
+        instances[1].process().wait_line("hasn't cast the same vote");
         instances[0].form(EXPECT);
         instances[3].wait_ballots(4);
         instances[3].process().signal(Signal::CONT);

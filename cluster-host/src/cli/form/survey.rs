@@ -176,7 +176,7 @@ impl Survey {
     fn describe(&self, instance: &Instance) -> String {
         let Member { state, reason, .. } = &*instance.member;
         let state = reason.as_ref().map_or_else(|| state.to_string(), |reason| format!("{state}: {reason}"));
-        let Some(Ballot { disk, expect, started, .. }) = instance.ballot else {
+        let Some(Ballot { disk, expect, ref founders, started, .. }) = instance.ballot else {
             return format!("isn't running 'cluster-host form' ({state})");
         };
 
@@ -192,6 +192,9 @@ impl Survey {
             "has --join-only".to_owned()
         } else if expect != self.ballot.expect {
             format!("has --expect {expect}")
+        } else if self.ballot.founders.contains(&disk) && *founders != self.ballot.founders {
+            "hasn't cast the same vote; if that lasts, check that 'cluster-host form' still runs there"
+                .to_owned()
         } else {
             "is waiting too".to_owned()
         };
