@@ -125,7 +125,12 @@ async fn stdout_closed() {
 }
 
 /// Prints one line: the time, the kind, the node, its new state, the topology, the reason and the cursor.
-fn print(out: &mut dyn Write, message: &Message, update: &Update, colour: Colour) -> io::Result<()> {
+pub(super) fn print(
+    out: &mut dyn Write,
+    message: &Message,
+    update: &Update,
+    colour: Colour,
+) -> io::Result<()> {
     let kind = &message.kind;
     let padding = " ".repeat("topology_changed".len().saturating_sub(kind.chars().count()));
     let (at, is_isolated) = match update {

@@ -12,8 +12,6 @@ use std::{
     path::PathBuf,
 };
 
-use cluster_sdk::Reason;
-
 /// Maximum size of a cookie in bytes, which is that of an atom.
 const COOKIE_BYTES_MAX: usize = 255 * 4;
 /// File in the home directory with the cookie of BEAM nodes.
@@ -78,11 +76,6 @@ impl CookieError {
             }
             Self::Empty(_) | Self::TooLong(_) | Self::Lines(_) => "write the cookie as one line".to_owned(),
         }
-    }
-
-    /// Returns the error with a suggested fix.
-    pub(super) fn reason(&self) -> Reason {
-        Reason::from(self.to_string()).with_help(self.help())
     }
 }
 

@@ -165,12 +165,6 @@ impl Beam {
         lines.join("\n")
     }
 
-    /// Waits for a line in the log.
-    #[track_caller]
-    pub(crate) fn wait_line(&self, line: &str) {
-        self.wait_until(&format!("{line:?}"), || self.log().lines().any(|printed| printed == line));
-    }
-
     /// Kills the node with SIGKILL, and waits for its end.
     pub(crate) fn kill(&self) {
         self.signal(Signal::KILL);

@@ -14,7 +14,7 @@ mod rolling;
 mod sidecar;
 mod tls;
 
-use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use tempfile::TempDir;
 use test_support::free_port;
@@ -204,8 +204,4 @@ fn wait_degraded(host: &Host, parts: &[&str]) {
 fn has_all(event: &serde_json::Value, parts: &[&str]) -> bool {
     let text = ["reason", "help"].map(|key| event[key].as_str().unwrap_or_default()).join("; ");
     parts.iter().all(|part| text.contains(part))
-}
-
-fn set<'a>(nodes: impl IntoIterator<Item = &'a str>) -> BTreeSet<String> {
-    nodes.into_iter().map(str::to_owned).collect()
 }
