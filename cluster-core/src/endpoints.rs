@@ -123,7 +123,7 @@ impl<'a> Selected<'a> {
 
         // An instance that its source has dropped only bridges the moment until its successors have answered.
         if unknown != Some(Unknown::Pending) {
-            terminating.retain(|member| !is_dropped(member));
+            terminating.retain(|member| !is_dropped(snapshot, member));
         }
 
         let chosen = match unknown {
@@ -190,7 +190,10 @@ fn addresses(member: &Member) -> Vec<&str> {
 }
 
 /// Whether a source doesn't list a member any more.
-fn is_dropped(member: &Member) -> bool {
+fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
+    if member.is_self {
+        return !snapshot.topologies.values().any(|status| status.includes_self);
+    }
     let mut codes =
         member.topologies.iter().filter_map(|topology| topology.reason.as_ref().and_then(Reason::code));
     codes.any(|code| code == ReasonCode::Missing)

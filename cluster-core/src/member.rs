@@ -71,6 +71,9 @@ pub struct SavedEvidence {
     /// Whether a member that is `leaving` has never been up.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub never_up: bool,
+    /// Whether the sources of the local node don't list it as ready.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    pub unlisted: bool,
     /// Keys of the attributes of the local node that were set or removed at run time.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
     pub runtime_attributes: Arc<[String]>,

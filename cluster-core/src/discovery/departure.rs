@@ -15,7 +15,7 @@ pub(crate) struct Departures {
 }
 
 impl Departures {
-    pub(super) fn is_leaving(&self, node: &ReportedNode) -> bool {
+    pub(crate) fn is_leaving(&self, node: &ReportedNode) -> bool {
         let Status::Unconfirmed { absence: Absence::Missing { others_since }, since } = node.status else {
             return false;
         };

@@ -225,9 +225,7 @@ impl Topology {
         match &self.local {
             // Heartbeats and registries only pass on what the local node has announced.
             _ if self.spec.has_heartbeats => Some(bare),
-            local if self.departures.is_local_leaving() => {
-                Some(local.clone().unwrap_or(bare).with_leaving().with_not_serving())
-            }
+            local if self.departures.is_local_leaving() => Some(local.clone().unwrap_or(bare).with_leaving()),
             // With a connector, the connections decide whether a node that isn't ready counts as up.
             Some(local) if has_connector && !local.is_leaving() => {
                 Some(bare.with_attributes(local.attributes()))
@@ -236,9 +234,7 @@ impl Topology {
             // Most lists may well leave out the local node. Only one that also decides who is leaving is complete.
             None if !self.departures.is_enabled => None,
             // Without this, a starting node would be up until the first list says that it isn't ready.
-            None if (self.answers.is_empty() || !self.has_answered) && !has_connector => {
-                Some(bare.with_not_ready())
-            }
+            None if !self.has_answered && !has_connector => Some(bare.with_not_ready()),
             None => self.has_namesake(name).then(|| bare.with_not_ready()),
         }
     }

@@ -440,6 +440,10 @@ fn the_old_color_serves_only_until_the_new_one_has_had_its_first_probe() {
     };
     switch().answer("d5").check("d", "5");
 
+    let mut blue = Daemon::formed(Some("d1"));
+    blue.membership.set_missing_is_leaving(&topology(), true, blue.now);
+    blue.list_pods("d5 w3 w4").check("d", "1 2").answer("d5").check("d", "5");
+
     // A watcher has no other members, so the first green pod is a new contact. The second one is still awaited.
     let mut watcher = switch();
     watcher.list_pods("d5 d6").wait(10).answer("d5 d6").wait(10).list_pods("d7 d8");

@@ -55,9 +55,11 @@ impl Membership {
     }
 
     fn merged_listing(&self, local: &Node) -> Option<Node> {
-        // What was said about an earlier start of the node doesn't apply to this one.
-        let is_current =
-            |saved: &Node| saved.name() == local.name() && saved.incarnation() == local.incarnation();
+        // An earlier start of the node may have been about to end, but this one isn't.
+        let is_current = |saved: &Node| {
+            saved.name() == local.name()
+                && (!saved.is_leaving() || saved.incarnation() == local.incarnation())
+        };
 
         // As in `stated_readiness`, leaving one Service means nothing while another one selects the pod.
         let is_selected = self.topologies.values().any(|it| it.departures.is_enabled && it.includes_local());
@@ -83,7 +85,7 @@ impl Membership {
             let listed = origins::listed_local(member);
             if member.reason_code() == Some(ReasonCode::Terminating) {
                 listed.with_leaving()
-            } else if member.reason == Some(not_listed_as_ready()) {
+            } else if member.evidence.unlisted {
                 listed.with_not_ready()
             } else {
                 listed
@@ -97,13 +99,14 @@ impl Membership {
         let not_up =
             if old.is_some_and(Member::has_been_up) { MemberState::Down } else { MemberState::Discovered };
         let has_left = self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
+        let unlisted = self.listing.as_ref().is_some_and(|listing| !listing.is_ready());
         let (state, reason) = match &self.absence {
             // As at the other nodes, the member stays `leaving` when its application ends.
             _ if self.is_terminating() && !has_left => (MemberState::Leaving, Some(terminating())),
             Some(absence) => (not_up, Some(absence.clone())),
             None if local.is_leaving() => (MemberState::Leaving, Some(draining(service(local).maintenance))),
-            None if self.listing.as_ref().is_none_or(Node::is_ready) => (MemberState::Up, None),
-            None => (not_up, Some(not_listed_as_ready())),
+            None if unlisted => (not_up, Some(not_listed_as_ready())),
+            None => (MemberState::Up, None),
         };
 
         // What the node says about itself takes precedence over any list.
@@ -122,6 +125,7 @@ impl Membership {
                 runtime_attributes: self.local_state.runtime_attributes.clone(),
                 drain: self.local_state.drain.clone(),
                 failure: None,
+                unlisted,
                 origins: (!listed.is_empty()).then(|| Arc::new(origins::own(Some(local)))),
                 ..saved_evidence(Some(local), old, state)
             },

@@ -71,9 +71,13 @@ impl Membership {
     /// Returns the readiness of a node according to a source. A pod that leaves one Service isn't about to end as long
     /// as another one selects it.
     fn stated_readiness(&self, topology: &Topology, reported: &ReportedNode) -> Readiness {
-        let mut reports = self.reports(reported.node().name());
-        let is_selected = reports.any(|(it, report)| it.departures.is_enabled && report.absence().is_none());
-        if is_selected { reported.node().readiness() } else { topology.readiness(reported) }
+        let selects =
+            |(it, report): (&Topology, _)| it.departures.is_enabled && !it.departures.is_leaving(report);
+        if topology.departures.is_leaving(reported) && self.reports(reported.node().name()).any(selects) {
+            // From now on, only the other Service can vouch for the pod.
+            return Readiness::NotReady;
+        }
+        topology.readiness(reported)
     }
 
     /// Returns the connection to a node by the connector of a topology.

@@ -31,7 +31,7 @@ struct ReadinessState {
     config: ReadyConfig,
     /// Whether there is a local node, or a connector that will report one.
     has_node: bool,
-    /// Whether a source lists nodes before they are ready, as Kubernetes does, and so ought to list the local one.
+    /// Whether all sources list nodes before they are ready, as Kubernetes does, so one should list the local node.
     expects_listing: bool,
     /// Whether the conditions have been met since they last changed.
     reached: bool,
@@ -93,8 +93,9 @@ impl ReadinessCheck {
             state.reached = false;
         }
         state.has_node = has_node;
-        state.expects_listing =
-            has_node && config.topologies.values().any(|it| it.prune.is_leaving(&it.strategy));
+        state.expects_listing = has_node
+            && !config.topologies.is_empty()
+            && config.topologies.values().all(|it| it.prune.is_leaving(&it.strategy));
     }
 
     /// Checks whether the host is ready.

@@ -156,6 +156,14 @@ fn a_pod_leaves_one_of_two_services() {
     cluster.check("a b");
     assert_eq!(cluster.local_state(), "up");
     assert!(cluster.events.iter().all(|event| event.kind != EventKind::NodeDown));
+
+    // The Service that has dropped the pod no longer vouches for it.
+    let mut cluster = Scenario::with(NONE, "a b");
+    cluster.set_missing_is_leaving(true);
+    cluster.add_service("canary", "a b?");
+    cluster.check("a b");
+    cluster.list("a");
+    cluster.check("a b:down");
 }
 
 #[test]
@@ -172,15 +180,17 @@ fn a_deselected_pod_still_finds_out_who_is_up_but_joins_no_erlang_cluster() {
 }
 
 #[test]
-fn a_new_start_of_a_pod_is_not_up_before_its_source_has_answered() {
-    let mut cluster = Scenario::with(NONE, "a");
-    cluster.set_missing_is_leaving(true);
-    cluster.list("a me?");
-    cluster.restart();
-    cluster.set_local("me/2");
-    assert_eq!(cluster.local_state(), "down");
-    cluster.list("a me");
-    assert_eq!(cluster.local_state(), "up");
+fn a_new_incarnation_keeps_the_readiness_of_its_pod_until_the_source_has_answered() {
+    for (list, state) in [("a me?", "down"), ("a me", "up"), ("me", "up")] {
+        let mut cluster = Scenario::new(NONE);
+        cluster.set_missing_is_leaving(true);
+        cluster.run();
+        cluster.list("me");
+        cluster.list(list);
+        cluster.restart();
+        cluster.set_local("me/2");
+        assert_eq!(cluster.local_state(), state, "{list}");
+    }
 }
 
 #[test]

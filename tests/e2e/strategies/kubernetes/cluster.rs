@@ -119,7 +119,9 @@ fn connects_the_pods_of_a_service() {
         assert_eq!((view.events_of("node_left", A).count(), view.events_of("node_left", B).count()), (0, 0));
     }
     c.check_members_match_events();
-    a.wait_for("connections from a and b to d", || (counts() == [2, 2, 2, 2]).then_some(()));
+
+    // The terminating pod still has to know which nodes are up, so it connects to the new one too.
+    a.wait_for("connections from a, b and c to d", || (counts() == [2, 2, 2, 3]).then_some(()));
 }
 
 /// The pod disappears from the Service without terminating first.

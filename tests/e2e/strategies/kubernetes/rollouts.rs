@@ -141,7 +141,7 @@ fn a_daemon_sees_its_own_pod_as_the_others_do() {
     site.api.apply(service().endpoints([starting(A).zone("north"), pod(B)]));
     let host = site.start("");
     wait_endpoints(&host, &[B]);
-    host.wait("the zone", |view| view.members[A]["attributes"]["zone"] == "north");
+    host.wait("the zone", |view| view.members.get(A).is_some_and(|own| own["attributes"]["zone"] == "north"));
     assert_eq!(host.view().state(A), Some("discovered"));
 
     // Kubernetes is waiting for the probe, so the probe must not wait for Kubernetes.
