@@ -36,6 +36,9 @@ pub struct Ballot {
     pub round: u32,
     /// The list that the disk is bound to, in ascending order. It includes the disk itself, or else is empty.
     pub founders: Vec<DiskId>,
+    /// Checksum of the founders' hosts. The caller sets it when the disk becomes bound. It's part of the vote, because
+    /// founders that start with different addresses for each other don't form one cluster.
+    pub hosts: u32,
     /// Founders that an operator has declared lost. If there are any, the disk is trying to call off its vote.
     pub lost: Vec<DiskId>,
     /// Whether the program has been started on this disk. The vote is final from then on.
@@ -82,10 +85,13 @@ impl Ballot {
         if self.is_bound() {
             // Another founder may have started on the strength of this vote, so nothing else matters until it's decided.
             self.count_votes(outlook)
+        } else if self.may_found_again(outlook) {
+            // This goes before joining. The others may be running, and yet be waiting for this founder to do its part.
+            Step::Found
         } else if outlook.is_running && outlook.is_settled {
             Step::Join
         } else if self.started {
-            self.repeat_start(outlook)
+            Step::AwaitCluster
         } else {
             self.vote(outlook)
         }
@@ -132,17 +138,14 @@ impl Ballot {
         }
     }
 
-    /// Handles a program that exited before it wrote any data, as it does after a typo in its options.
-    fn repeat_start(&self, outlook: Outlook<'_>) -> Step {
+    /// Whether a founder can repeat its start. Its program has exited before it wrote any data, as it does after a typo in
+    /// its options.
+    fn may_found_again(&self, outlook: Outlook<'_>) -> bool {
         // A founder that is out of reach might have the cluster's data by now.
         let agrees = |other: &Self| self.has_same_vote(other) && outlook.answering.contains(&other.disk);
         let is_founder = self.expect > 0 && !self.founders.is_empty();
 
-        if is_founder && outlook.is_settled && self.other_founders_without(outlook, agrees).is_empty() {
-            Step::Found
-        } else {
-            Step::AwaitCluster
-        }
+        is_founder && outlook.is_settled && self.other_founders_without(outlook, agrees).is_empty()
     }
 
     fn vote(&self, outlook: Outlook<'_>) -> Step {
@@ -190,7 +193,7 @@ impl Ballot {
     }
 
     fn has_same_vote(&self, other: &Self) -> bool {
-        self.round == other.round && self.founders == other.founders
+        self.round == other.round && self.founders == other.founders && self.hosts == other.hosts
     }
 
     fn abstention(&self, round: u32) -> Self {

@@ -222,21 +222,38 @@ impl Formation {
                 changed_at = now;
             }
 
+            // Only the list that was voted for may found the cluster. This node may have another address by now, or an
+            // attempt to join may have replaced the list.
+            let own_host = host_and_port(&self.record.address).0;
+            let can_found = self.hosts().contains(&own_host) && self.checksum() == self.record.ballot.hosts;
+
             match survey.step(now >= changed_at + SETTLE_TIME) {
-                Step::Save(ballot) => {
+                Step::Save(mut ballot) => {
                     if ballot.founders.is_empty() {
                         // The instances disagree about who is there, so let that settle before the next round.
                         changed_at = now;
-                    }
-                    if !self.record.ballot.is_bound() {
+                        if self.record.ballot.is_bound() {
+                            self.report(format!(
+                                "the vote for {} has failed; trying again",
+                                self.hosts().join(",")
+                            ));
+                        }
+                    } else if !self.record.ballot.is_bound() {
                         // By the time the vote is decided, the daemon may have forgotten a founder.
                         self.record.peers = survey.addresses_of(&ballot.founders);
+                        ballot.hosts = self.checksum();
                     }
                     self.record.ballot = ballot;
                     self.record.write(&self.args.data)?;
                 }
-                Step::Found => break "new",
-                Step::Join => {
+                Step::Found if can_found => break "new",
+                Step::Found if survey.running().is_empty() => {
+                    let status = "waiting for a running instance to join, because the addresses have changed since \
+                                  the vote; if no machine has any data, empty --data on all of them";
+                    self.report(status.to_owned());
+                    sleep(POLL_INTERVAL).await;
+                }
+                Step::Found | Step::Join => {
                     self.record.peers = survey.running();
                     self.record.peers.push(survey.own_address());
                     break "join";
@@ -254,6 +271,16 @@ impl Formation {
         let _best_effort =
             timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, Some(&self.record.ballot))).await;
         Ok(kind)
+    }
+
+    /// Returns the hosts of the saved peers.
+    fn hosts(&self) -> Vec<&str> {
+        self.record.peers.iter().map(|address| host_and_port(address).0).collect()
+    }
+
+    /// See [`Ballot::hosts`](cluster_core::formation::Ballot::hosts).
+    fn checksum(&self) -> u32 {
+        crc32fast::hash(self.hosts().join(",").as_bytes())
     }
 
     /// Replaces this process with the program. It only returns if that fails.

@@ -1,6 +1,5 @@
 //! The command line. Commands print results to standard output and errors to standard error. The exit code
 //! shows the kind of an error: see `Exit`.
-#![expect(clippy::print_stderr, reason = "commands print errors here")]
 
 mod check;
 mod completions;
@@ -324,7 +323,8 @@ fn show(
 
 /// Prints an error.
 pub(super) fn print_error(error: &dyn std::fmt::Display) {
-    eprintln!("cluster-host: {error}");
+    // Unlike `eprintln!`, this doesn't panic if the log is on a full disk. `form` must still start its program then.
+    let _nowhere_to_report = writeln!(io::stderr(), "cluster-host: {error}");
 }
 
 /// Why a command has no result.

@@ -1,11 +1,15 @@
 //! The command's promises, with several daemons on this machine. They use gossip without the failure detector.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::instance::{Instance, PROGRAM};
-use crate::harness::{host::Launch, lan::Lan};
+use crate::harness::{
+    host::{Launch, private_directory},
+    lan::Lan,
+};
 
 /// Starts the daemon of `db-NUMBER`. `node` has more lines for its table `[node]`.
 fn boot(lan: &Lan, number: usize, node: &str) -> Instance {
@@ -66,6 +70,8 @@ fn a_restart_needs_neither_the_peers_nor_the_daemon() {
         assert_eq!([start.kind, start.peers, start.address], ["restart", "10.0.0.1,10.0.0.2", "10.0.0.1"]);
     }
 
+    // A companion that is still running would repair the file.
+    survivor.stop();
     fs::write(survivor.path("data/cluster-host-form.json"), "damaged").unwrap();
     survivor.form_with("--expect 2", "echo this is a $CLUSTER_START; exec sleep 1000");
     survivor.process().wait_line("warning: cannot read data/cluster-host-form.json");
@@ -110,12 +116,14 @@ fn a_failed_first_start_is_repeated_unless_it_had_written_data() {
     }
     assert_eq!(pair.each_ref().map(|instance| instance.process().wait().code()), [Some(7); 2]);
 
-    // If either became healthy, the other could rightly join it.
-    let unhealthy = PROGRAM.replace(" healthy", "");
-    for instance in &mut pair {
-        instance.form_with("--expect 2", &unhealthy);
-    }
-    assert_eq!(pair.each_ref().map(|instance| instance.start().kind), ["new", "new"]);
+    // The second founder is healthy by now, but may well be waiting for the first one to do its part.
+    pair[1].form("--expect 2");
+    assert_eq!(pair[1].start().kind, "new");
+    pair[0].daemon.wait("the healthy founder", |view| view.up().len() == 1);
+    pair[0].form("--expect 2");
+    assert_eq!(pair[0].start().kind, "new");
+    pair[1].stop();
+    pair[0].daemon.wait("the stopped founder", |view| view.state("db-2@127.0.0.1") == Some("down"));
 
     let [wiped, _] = &mut pair;
     let record = || fs::read_to_string(wiped.path("data/cluster-host-form.json")).unwrap();
@@ -125,6 +133,68 @@ fn a_failed_first_start_is_repeated_unless_it_had_written_data() {
     wiped.stop();
     fs::remove_file(wiped.path("data/db")).unwrap();
     wiped.assert_waits("--expect 2");
+}
+
+/// Gives an instance the disk with this ID. If there are `peers`, the disk has voted for the disks 1 and 2 at these
+/// addresses.
+fn prepare_disk(instance: &Instance, disk: u32, peers: &[&str]) {
+    let (round, founders) = if peers.is_empty() { (0, vec![]) } else { (1, vec![1, 2]) };
+    let hosts = crc32fast::hash(peers.join(",").as_bytes());
+    let ballot = json!({
+        "disk": disk, "expect": 2, "round": round, "founders": founders, "hosts": hosts, "lost": [], "started": false,
+    });
+    let record = json!({ "ballot": ballot, "address": "", "peers": peers, "has_had_data": false });
+    fs::create_dir(instance.path("data")).unwrap();
+    fs::write(instance.path("data/cluster-host-form.json"), record.to_string()).unwrap();
+}
+
+#[test]
+fn the_founders_vote_again_if_one_moves_before_it_has_voted() {
+    let lan = Lan::new();
+    let mut pair = [1, 2].map(|number| boot(&lan, number, "CHECK"));
+    prepare_disk(&pair[0], 1, &["10.0.0.1", "10.0.0.9"]);
+    prepare_disk(&pair[1], 2, &[]);
+    for instance in &mut pair {
+        instance.form("--expect 2");
+    }
+    for start in pair.each_ref().map(Instance::start) {
+        assert_eq!([start.kind, start.peers], ["new", "10.0.0.1,10.0.0.2"]);
+    }
+}
+
+#[test]
+fn a_founder_that_moves_after_its_vote_joins_the_others() {
+    let lan = Lan::new();
+    let mut pair = [1, 2].map(|number| boot(&lan, number, "CHECK"));
+    for (disk, instance) in (1..).zip(&mut pair) {
+        prepare_disk(instance, disk, &["10.0.0.1", "10.0.0.9"]);
+        instance.form("--expect 2");
+    }
+    assert_eq!(pair.each_ref().map(|instance| instance.start().kind), ["new", "join"]);
+
+    // If the join fails, it must not found a cluster with the list that it was given for joining.
+    let moved = &mut pair[1];
+    moved.stop();
+    fs::remove_dir_all(moved.path("data")).unwrap();
+    prepare_disk(moved, 2, &["10.0.0.1", "10.0.0.9"]);
+    for _ in 0..2 {
+        moved.form_with("--expect 2", &PROGRAM.replace("data/db ", ""));
+        assert_eq!(moved.start().kind, "join");
+    }
+}
+
+#[test]
+fn a_restart_does_not_depend_on_a_working_log() {
+    let data = private_directory();
+    fs::write(data.path().join("db"), "").unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_cluster-host"))
+        .args(["form", "--join-only", "--api", "unix:/nonexistent", "--data"])
+        .arg(data.path())
+        .args(["--", "printenv", "CLUSTER_START"])
+        .stderr(fs::File::create("/dev/full").unwrap())
+        .output()
+        .unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "restart\n");
 }
 
 #[test]

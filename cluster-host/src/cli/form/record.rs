@@ -93,8 +93,7 @@ pub(super) fn find_data(directory: &Path) -> io::Result<Option<PathBuf>> {
 
         // What we can't look into counts as data, because the opposite mistake could found a second cluster.
         let path = entry.path();
-        let found =
-            if entry.file_type()?.is_dir() { find_data(&path).unwrap_or(Some(path)) } else { Some(path) };
+        let found = if path.is_dir() { find_data(&path).unwrap_or(Some(path)) } else { Some(path) };
         if found.is_some() {
             return Ok(found);
         }
@@ -116,9 +115,11 @@ mod tests {
         fs::create_dir(data.join("lost+found")).unwrap();
         fs::write(data.join("lost+found/#12"), "recovered").unwrap();
         Record::new().write(data).unwrap();
+        std::os::unix::fs::symlink("member/wal", data.join("wal")).unwrap();
         fs::write(data.join("cluster-host-form.json.new"), "{").unwrap();
         assert_eq!(find_data(data).unwrap(), None);
 
+        fs::remove_file(data.join("wal")).unwrap();
         fs::write(data.join("member/wal/0.wal"), "").unwrap();
         assert_eq!(find_data(data).unwrap(), Some(data.join("member/wal/0.wal")));
     }

@@ -159,13 +159,19 @@ impl Survey {
             add("this node's disk was declared lost, so it can only join");
         }
 
+        if *step == Step::AwaitCluster {
+            add("an instance counts as running if it passes its check and isn't draining");
+            add(
+                "if no machine has any data, start over: stop 'cluster-host form' and empty --data on all of them",
+            );
+        }
         if let Step::AwaitVotes(missing) = step {
             let is_gone = |disk: &&DiskId| !self.answering().any(|it| it.disk() == Some(**disk));
             let gone = Vec::from_iter(missing.iter().filter(is_gone).map(ToString::to_string)).join(",");
             if !gone.is_empty() {
                 add(&format!("the vote can't end without disk {gone}, so bring it back if you can"));
                 add(
-                    "if it's lost for good, and its machine is off or wiped, run this on any waiting machine:",
+                    "if it's off or wiped for good, and no machine has joined it, run this on any waiting machine:",
                 );
                 add(&format!("  cluster-host attributes {LOST_ATTRIBUTE}={gone}"));
             }
