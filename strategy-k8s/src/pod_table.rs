@@ -207,7 +207,7 @@ impl PodTable {
         if let Some(PodState::NamingError(error)) =
             states().find(|state| matches!(state, PodState::NamingError(_)))
         {
-            let reason = Reason::from(format!("{unnamed} pods have no valid node name: {error}"));
+            let reason = Reason::from(format!("some pods ({unnamed}) have no valid node name: {error}"));
             return Some(match error {
                 NamingError::NoHostname => reason.with_help(
                     "set subdomain in the pods, use a StatefulSet with serviceName, or set another mode",

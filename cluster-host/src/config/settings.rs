@@ -101,8 +101,8 @@ pub struct ApiConfig {
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub probe_listen: Option<ListenAddress>,
-    /// File with the tokens that clients may use on a port, one per line. Only its owner may have access to
-    /// the file. Changes take effect immediately.
+    /// File with the tokens that clients may use on a port, one per line. Only its owner and its group may
+    /// read the file, as with mode 0440. Changes take effect immediately.
     #[serde(default)]
     pub token_file: Option<PathBuf>,
     /// TLS on a port.

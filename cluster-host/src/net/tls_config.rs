@@ -12,7 +12,7 @@ use serde::Deserialize;
 pub struct TlsConfig {
     /// File with the certificate, followed by those of the intermediate CAs.
     pub certificate: PathBuf,
-    /// File with the private key, without a password. Only its owner may have access to the file.
+    /// File with the private key, without a password. Only its owner and its group may read it, as with mode 0440.
     pub key: PathBuf,
     /// File with CA certificates. If it is set, clients need a certificate of one of these CAs (mTLS).
     /// Otherwise they need a token.

@@ -363,7 +363,7 @@ fn explains_why_there_are_no_nodes() {
     check(json!({}), &[slice("s", "svc", "IPv4", &not_ready)], "no pod is used");
     let hostname = json!({ "mode": "hostname", "kubernetes_service_name": "svc" });
     let nameless = [slice("s", "svc", "IPv4", &json!([endpoint("10.0.0.1", "a", false)]))];
-    check(hostname, &nameless, "1 pods have no valid node name: no host name");
+    check(hostname, &nameless, "some pods (1) have no valid node name: no host name");
 }
 
 #[test]
