@@ -249,7 +249,7 @@ impl Formation {
                 Step::Found if can_found => break "new",
                 Step::Found if survey.running().is_empty() => {
                     let status = "waiting for a running instance to join, because the addresses have changed since \
-                                  the vote; if no machine has any data, empty --data on all of them";
+                                  the vote; if the cluster has never worked, empty --data on all machines";
                     self.report(status.to_owned());
                     sleep(POLL_INTERVAL).await;
                 }

@@ -1,5 +1,7 @@
 //! Three founders under faults of the network and of machines, with seeds and the failure detector.
 
+use std::fs;
+
 use rustix::process::Signal;
 
 use super::instance::{Instance, assert_one_cluster};
@@ -216,6 +218,26 @@ fn the_printed_command_ends_a_vote_whose_founder_has_died() {
             (!command.contains([',', '\n'])).then(|| command.to_owned())
         });
         assert!(instances[1].daemon.cli(&command).status.success(), "{command}");
+        assert_one_cluster(&instances);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_founder_returns_at_another_address_in_the_middle_of_the_vote() {
+    lab::run(4, |lab| {
+        let mut instances = boot(lab, 2..=4);
+        hold_up_vote(&mut instances);
+
+        // Its new address comes first, so it would take itself for the first founder.
+        let mut moved = Instance::boot_in(lab, 1, "");
+        let record = "data/cluster-host-form.json";
+        fs::create_dir(moved.path("data")).unwrap();
+        fs::copy(instances[2].path(record), moved.path(record)).unwrap();
+        instances.pop();
+
+        moved.form(EXPECT);
+        instances.push(moved);
         assert_one_cluster(&instances);
     });
 }

@@ -83,6 +83,15 @@ impl Survey {
                 others.push(Instance { member, ballot, answers, is_running });
             }
         }
+
+        // A disk that has moved to another address lingers under its old name, where it would look like a copy. But if it
+        // had started there, that still proves that a cluster exists.
+        let answering = others.iter().filter(|it| it.answers).filter_map(Instance::disk);
+        let present = Vec::from_iter(answering.chain([ballot.disk]));
+        others.retain(|it| {
+            it.answers || it.ballot.as_ref().is_none_or(|old| old.started || !present.contains(&old.disk))
+        });
+
         Ok(Self { ballot: ballot.clone(), local, others, lost, is_complete: list.complete })
     }
 
@@ -162,7 +171,7 @@ impl Survey {
         if *step == Step::AwaitCluster {
             add("an instance counts as running if it passes its check and isn't draining");
             add(
-                "if no machine has any data, start over: stop 'cluster-host form' and empty --data on all of them",
+                "if the cluster has never worked, start over: stop 'cluster-host form' and empty --data on all of them",
             );
         }
         if let Step::AwaitVotes(missing) = step {
