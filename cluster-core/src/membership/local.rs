@@ -14,6 +14,7 @@ use super::{
     origins,
 };
 use crate::{
+    attributes::{MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE},
     discovery::Topology,
     member::{Member, MemberState, SavedEvidence},
     node::{Node, Readiness},
@@ -74,7 +75,10 @@ impl Membership {
             Readiness::NotReady => statements.min()?,
             readiness => readiness,
         };
-        let attributes = listings.iter().rev().flat_map(Node::attributes);
+
+        // A restart restores the node's hold and roles from its member, so no list may add those.
+        let listed = listings.iter().rev().flat_map(Node::attributes);
+        let attributes = listed.filter(|(key, _)| ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE].contains(key));
         let merged = Node::new(local.name().clone()).with_attributes(attributes).with_readiness(readiness);
         Some(if listings.iter().all(Node::is_serving) { merged } else { merged.with_not_serving() })
     }

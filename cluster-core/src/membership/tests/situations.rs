@@ -128,6 +128,15 @@ fn what_a_source_says_about_the_local_node_outlasts_a_restart() {
 }
 
 #[test]
+fn a_list_gives_the_local_node_neither_a_hold_nor_a_role() {
+    let mut cluster = Scenario::with(NONE, "a");
+    let listed = node("me~north").attribute("maintenance", "on Sundays").attribute("roles", "primary");
+    cluster.report(Report::Reset(View::complete([listed])));
+    let snapshot = cluster.membership.snapshot();
+    assert_eq!(Vec::from_iter(snapshot.members["me@h"].attributes.iter()), [("zone", "north")]);
+}
+
+#[test]
 fn the_service_does_not_select_the_local_pod() {
     let list = |cluster: &mut Scenario, name: &str| {
         cluster.report(Report::Reset(View::complete([crate::Node::try_new(name).unwrap()])));
