@@ -68,7 +68,9 @@ fn a_restart_with_several_names_makes_no_member_leave() {
         knot.address()
     );
     let mut host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
-    host.wait_up(&["app@127.0.0.1", "app@127.0.0.2", "app@127.0.0.3"]);
+
+    // With `prune.leaving`, the local node isn't up, because neither name lists it.
+    host.wait_up(&["app@127.0.0.2", "app@127.0.0.3"]);
     for causes in [serde_json::json!([]), serde_json::json!(["no_nodes"])] {
         if causes[0].is_string() {
             knot.change("example.", &["us 60 A"], &[]);
