@@ -70,7 +70,7 @@ fn a_restart_with_several_names_makes_no_member_leave() {
     let mut host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
 
     // With `prune.leaving`, the local node isn't up, because neither name lists it.
-    host.wait_up(&["app@127.0.0.2", "app@127.0.0.3"]);
+    host.wait("both listed nodes", |view| view.up() == ["app@127.0.0.2", "app@127.0.0.3"].into());
     for causes in [serde_json::json!([]), serde_json::json!(["no_nodes"])] {
         if causes[0].is_string() {
             knot.change("example.", &["us 60 A"], &[]);
