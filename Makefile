@@ -25,7 +25,7 @@ ifeq ($(shell uname -sm),Linux x86_64)
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
-include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk release/release.mk
+include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
 
 .PHONY: demo
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
@@ -38,7 +38,7 @@ build: ## Build cluster-host and its plugins, into target/release/. Options: PLU
 	$(CARGO) build --locked --profile $(PROFILE) \
 	    $(addprefix --package ,cluster-host $(addprefix strategy-,$(filter-out ec2,$(PLUGINS))) $(MORE_PACKAGES))
 ifneq ($(filter ec2,$(PLUGINS)),)
-	$(CARGO) build --locked --profile $(PROFILE) --manifest-path strategy-ec2/Cargo.toml --target-dir "$(TARGET)"
+	$(CARGO) build --locked --profile $(PROFILE) --manifest-path plugins/strategy-ec2/Cargo.toml --target-dir "$(TARGET)"
 endif
 
 .PHONY: install
@@ -76,7 +76,7 @@ test-all: test lint test-long test-real sim ## Run test and lint, then long test
 .PHONY: clean
 clean: ## Remove target/, and the built plugins in plugins/
 	$(CARGO) clean
-	find plugins -name '*.$(SO)' -delete
+	rm -f plugins/*.$(SO)
 
 # Prints the targets with a description, from the files that follow.
 LIST_TARGETS = awk -F ':.*\#\# ' 'FNR == 1 && NR > 1 { print "\n" FILENAME } /^[a-z0-9-]+:.*\#\# / { printf "  make %-15s %s\n", $$1, $$2 }'

@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: [/, /strategy-ec2]
+    directories: [/, /plugins/strategy-ec2]
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

@@ -13,15 +13,15 @@ TEST = "cargo test --quiet --package cluster-sdk --lib abi::frozen_tests".split(
 
 # The types that are written as JSON. Each of their fields and variants is a key or a value of the ABI.
 TYPES = {
-    "cluster-sdk/src/instance.rs": ["StartContext"],
-    "cluster-sdk/src/local.rs": ["LocalNode", "LocalReportJson"],
-    "cluster-sdk/src/diagnosis.rs": ["Check", "CheckResult", "DiagnosisContext", "NodeFields"],
-    "cluster-sdk/src/config/error.rs": ["ConfigError"],
-    "cluster-sdk/src/abi/loaded_plugin.rs": ["Export"],
+    "crates/cluster-sdk/src/instance.rs": ["StartContext"],
+    "crates/cluster-sdk/src/local.rs": ["LocalNode", "LocalReportJson"],
+    "crates/cluster-sdk/src/diagnosis.rs": ["Check", "CheckResult", "DiagnosisContext", "NodeFields"],
+    "crates/cluster-sdk/src/config/error.rs": ["ConfigError"],
+    "crates/cluster-sdk/src/abi/loaded_plugin.rs": ["Export"],
 }
 # Keys that are string literals. `.name` is not part of a record.
 LITERALS = {
-    "cluster-sdk/src/export.rs": r'"(\w+)(?="(?:: |\.to_owned\(\), json))',
+    "crates/cluster-sdk/src/export.rs": r'"(\w+)(?="(?:: |\.to_owned\(\), json))',
     "cluster-core/src/node.rs": r'(?m)^const \w+: &str = "(\.(?!name)\w+)(?=")',
 }
 

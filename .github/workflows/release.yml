@@ -44,7 +44,7 @@ jobs:
         with: { name: linux, path: dist/cluster-host*, if-no-files-found: error }
       - run: make dist-ec2
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
-        with: { name: ec2, path: strategy-ec2/dist/*, if-no-files-found: error }
+        with: { name: ec2, path: plugins/strategy-ec2/dist/*, if-no-files-found: error }
 
   macos:
     needs: check

@@ -106,7 +106,7 @@ EC2_TARGET := $(abspath $(TARGET))/ec2
 
 .PHONY: ec2-build
 ec2-build:
-	cd strategy-ec2; \
+	cd plugins/strategy-ec2; \
 	$(CARGO) fmt --check; \
 	$(CARGO) clippy --locked --target-dir "$(EC2_TARGET)" --all-targets -- --deny warnings; \
 	$(CARGO) test --locked --target-dir "$(EC2_TARGET)" --no-run
@@ -118,7 +118,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	MOTO_SERVER=$$(scripts/setup/moto.sh); \
 	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
 	CARGO_TARGET_DIR="$(EC2_TARGET)"; \
-	cd strategy-ec2; \
+	cd plugins/strategy-ec2; \
 	$(CARGO) test --locked; \
 	export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=a AWS_EC2_METADATA_DISABLED=true; \
 	plugin=$$CARGO_TARGET_DIR/debug/deps/libstrategy_ec2.so; \

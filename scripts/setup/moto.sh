@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-requirements=strategy-ec2/tests/moto.txt
+requirements=plugins/strategy-ec2/tests/moto.txt
 versions=$(sha256sum "$requirements")
 moto=${XDG_CACHE_HOME:-$HOME/.cache}/libcluster-rs/moto-${versions:0:12}
 if [[ ! -e $moto/complete ]]; then

@@ -44,10 +44,13 @@ fn modules_import_only_from_layers_below() {
 
 #[test]
 fn files_do_not_import_each_other() {
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
-        let entry = entry.unwrap();
-        if entry.path().join("src/lib.rs").exists() {
-            assert_no_cycle(entry.file_name().to_str().unwrap());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    for parent in [".", "crates", "plugins"] {
+        for entry in fs::read_dir(root.join(parent)).unwrap() {
+            let entry = entry.unwrap();
+            if entry.path().join("src/lib.rs").exists() {
+                assert_no_cycle(&format!("{parent}/{}", entry.file_name().to_str().unwrap()));
+            }
         }
     }
 }

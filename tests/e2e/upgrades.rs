@@ -149,7 +149,7 @@ fn the_client_reads_the_values_of_a_later_release() {
 /// Each user edits this file. If the package changes it too, dpkg 1.21 prompts, and an unattended upgrade fails.
 #[test]
 fn the_debian_package_has_the_configuration_of_the_last_release() {
-    assert_eq!(include_str!("../../release/deb/cluster.toml"), read_released("debian.toml"));
+    assert_eq!(include_str!("../../scripts/release/deb/cluster.toml"), read_released("debian.toml"));
 }
 
 /// The saved state, the hooks and `run --stdio` have the same members and events.

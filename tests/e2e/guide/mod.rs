@@ -153,13 +153,13 @@ fn few_blocks_do_not_run() {
 
 #[test]
 fn pages_with_rust_code_are_documentation_tests() {
-    let included: String = ["cluster-core", "cluster-sdk", "cluster-host"]
+    let included: String = ["cluster-core", "crates/cluster-sdk", "cluster-host"]
         .iter()
         .map(|name| fs::read_to_string(repository().join(name).join("src/lib.rs")).unwrap())
         .collect();
     for page in pages() {
         if let Some(block) = page.blocks.iter().find(|block| block.language == Language::Rust) {
-            let inclusion = format!("include_str!(\"../../{}\")", page.name);
+            let inclusion = format!("../{}\")]", page.name);
             assert!(
                 included.contains(&inclusion),
                 "{}:{}: no crate includes this page",

@@ -18,7 +18,7 @@ pub(crate) fn build(plugins: &Plugins, changes: &[(&str, &str)]) -> PathBuf {
     }
     let (changed, file) = (plugins.path().join("machines.c"), plugins.path().join("libstrategy_c.so"));
     fs::write(&changed, source).unwrap();
-    compile(&changed, &root.join("cluster-sdk/include"), &file);
+    compile(&changed, &root.join("crates/cluster-sdk/include"), &file);
     file
 }
 

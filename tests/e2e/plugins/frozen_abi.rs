@@ -154,7 +154,7 @@ fn the_header_works_in_cpp() {
     let mut compiler = Command::new("c++");
     compiler.args(["-std=c++20", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-I"]);
     let compiled = compiler
-        .arg(format!("{ROOT}/cluster-sdk/include"))
+        .arg(format!("{ROOT}/crates/cluster-sdk/include"))
         .arg(&source)
         .arg("-o")
         .arg(&file)

@@ -471,7 +471,7 @@ fn a_missing_library_is_named_even_if_the_shell_of_the_author_finds_it() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let build = format!(
         "cc -shared -xc /dev/null -o libextra.so
-        cc -shared -fPIC -pthread -I '{root}/cluster-sdk/include' '{root}'/examples/strategy-c/*.c -L. -Wl,--no-as-needed -lextra -o needy.so"
+        cc -shared -fPIC -pthread -I '{root}/crates/cluster-sdk/include' '{root}'/examples/strategy-c/*.c -L. -Wl,--no-as-needed -lextra -o needy.so"
     );
     assert_eq!(machine.shell(&build).0, Some(0));
     for (command, expected) in [

@@ -183,7 +183,7 @@ fn builds_with_a_checkout_below_any_path() {
     let checkout = directory.path().join("newcomer's Newcomer @SDK@ @CRATE@");
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     fs::create_dir(&checkout).unwrap();
-    for part in ["Cargo.toml", "Cargo.lock", "cluster-core", "cluster-sdk"] {
+    for part in ["Cargo.toml", "Cargo.lock", "cluster-core", "crates"] {
         run(repository, "cp", &["-r", part, checkout.to_str().unwrap()]);
     }
     let arguments = ["plugins", "new", "rows", "--sdk", checkout.to_str().unwrap()];
@@ -216,8 +216,9 @@ fn new_crates_contain_the_tested_templates() {
 fn the_sdk_is_a_path_only_inside_a_checkout() {
     let directory = private_directory();
     let root = directory.path().canonicalize().unwrap();
-    fs::create_dir_all(root.join("checkout/cluster-sdk")).unwrap();
-    fs::write(root.join("checkout/cluster-sdk/Cargo.toml"), "[package]\nname = \"cluster-sdk\"\n").unwrap();
+    fs::create_dir_all(root.join("checkout/crates/cluster-sdk")).unwrap();
+    fs::write(root.join("checkout/crates/cluster-sdk/Cargo.toml"), "[package]\nname = \"cluster-sdk\"\n")
+        .unwrap();
     let manifest = |path: &str| -> toml::Table {
         let mut new = command(&root, "cluster-host");
         let output =
@@ -231,7 +232,7 @@ fn the_sdk_is_a_path_only_inside_a_checkout() {
     assert!(!outside.contains_key("workspace"));
     let inside = manifest("checkout/mine/inside");
     let path = inside["dependencies"]["cluster-sdk"]["path"].as_str();
-    assert_eq!(path, root.join("checkout/cluster-sdk").to_str());
+    assert_eq!(path, root.join("checkout/crates/cluster-sdk").to_str());
     assert!(inside.contains_key("workspace"));
 }
 

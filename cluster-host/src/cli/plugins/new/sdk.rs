@@ -21,7 +21,7 @@ pub(super) enum Sdk {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SdkError {
     #[error(
-        "the directory does not contain {CRATE}; use a checkout of libcluster-rs, or its directory {CRATE}"
+        "the directory does not contain {CRATE}; use a checkout of libcluster-rs, or its directory crates/{CRATE}"
     )]
     NotThere,
     #[error("the value is neither a directory nor a version such as \"{}\"", env!("CARGO_PKG_VERSION"))]
@@ -50,13 +50,13 @@ impl Sdk {
     /// Returns the `Cargo.lock` of the checkout.
     pub(super) fn lock(&self) -> Option<Vec<u8>> {
         match self {
-            Self::Path(path) => fs::read(path.parent()?.join("Cargo.lock")).ok(),
+            Self::Path(path) => fs::read(path.join("../../Cargo.lock")).ok(),
             Self::Version(_) => None,
         }
     }
 
     fn at(directory: &Path) -> Option<Self> {
-        [directory.join(CRATE), directory.to_owned()].into_iter().find_map(|path| {
+        [directory.join("crates").join(CRATE), directory.to_owned()].into_iter().find_map(|path| {
             let manifest = fs::read_to_string(path.join("Cargo.toml")).ok()?;
             let is_it = manifest.lines().any(|line| line.trim_end() == format!("name = {CRATE:?}"));
             is_it.then(|| path.canonicalize().ok().map(Self::Path)).flatten()
@@ -84,9 +84,9 @@ mod tests {
     #[test]
     fn accepts_a_checkout_its_sdk_directory_or_a_version() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        let sdk = Sdk::Path(root.join(CRATE).canonicalize().unwrap());
+        let sdk = Sdk::Path(root.join("crates").join(CRATE).canonicalize().unwrap());
         assert_eq!(root.to_str().unwrap().parse(), Ok(sdk.clone()));
-        assert_eq!(root.join(CRATE).to_str().unwrap().parse(), Ok(sdk.clone()));
+        assert_eq!(root.join("crates").join(CRATE).to_str().unwrap().parse(), Ok(sdk.clone()));
         assert_eq!(Sdk::of_checkout_around(&root.join("docs/plugins")), Some(sdk.clone()));
         assert!(sdk.lock().is_some());
         assert_eq!(root.join("docs").to_str().unwrap().parse::<Sdk>(), Err(SdkError::NotThere));

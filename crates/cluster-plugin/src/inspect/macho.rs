@@ -1,0 +1,188 @@
+//! Reads the handshake from a Mach-O file, the format of macOS.
+//!
+//! The dynamic loader of macOS validates the structures that it uses, so this module checks less than `elf`.
+
+use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
+use object::{
+    LittleEndian, ReadRef,
+    macho::{self, SegmentCommand64, SymtabCommand},
+    read::macho::{LoadCommandVariant, MachHeader as _, Nlist as _, Segment as _},
+};
+
+use super::{
+    RejectReason,
+    library::{PluginLibrary, PluginSymbols, check_inside, damaged, unreadable},
+};
+
+// Both processors of macOS have 64 bits and are little-endian.
+type Header = macho::MachHeader64<LittleEndian>;
+const ENDIAN: LittleEndian = LittleEndian;
+const MAGIC: [u8; 4] = macho::MH_MAGIC_64.to_le_bytes();
+/// Start of a file with code for several processors.
+const UNIVERSAL_MAGIC: [u8; 4] = macho::FAT_MAGIC.to_be_bytes();
+
+/// Whether a file starts like a Mach-O file.
+pub(super) fn is_macho<'d, R: ReadRef<'d>>(data: R) -> bool {
+    starts_with(data, MAGIC) || starts_with(data, UNIVERSAL_MAGIC)
+}
+
+/// Reads and checks a plugin file.
+pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectReason> {
+    if starts_with(data, UNIVERSAL_MAGIC) {
+        return Err(RejectReason::Universal);
+    }
+    let bytes = data.len().map_err(|()| unreadable())?;
+    let header_bytes = size_of::<Header>() as u64;
+    check_inside("the Mach-O header", 0, header_bytes, bytes)?;
+    let header = Header::parse(data, 0).map_err(damaged)?;
+    check_inside("the list of load commands", header_bytes, header.sizeofcmds(ENDIAN).into(), bytes)?;
+    match header.filetype(ENDIAN) {
+        macho::MH_DYLIB | macho::MH_BUNDLE => {}
+        macho::MH_EXECUTE => return Err(RejectReason::NotSharedLibrary("an executable")),
+        _ => return Err(RejectReason::NotSharedLibrary("a Mach-O file of another type")),
+    }
+    let (mut segments, mut table, mut search_path) = (Vec::new(), None, None);
+    let mut libraries = Vec::new();
+    for command in header.load_commands(ENDIAN, data, 0).map_err(damaged)? {
+        let command = command.map_err(damaged)?;
+        match command.variant().map_err(damaged)? {
+            LoadCommandVariant::Segment64(segment, _) => {
+                // The last segment ends with the file, so this detects every truncation.
+                let (start, size) = segment.file_range(ENDIAN);
+                check_inside("a segment", start, size, bytes)?;
+                segments.push(segment);
+            }
+            LoadCommandVariant::Symtab(symbols) => table = Some(symbols),
+            LoadCommandVariant::Rpath(rpath) => {
+                search_path = Some(command.string(ENDIAN, rpath.path).map_err(damaged)?);
+            }
+            // A name such as `@loader_path/libx.dylib` leads to a file that is not checked.
+            LoadCommandVariant::Dylib(library) => {
+                let name = command.string(ENDIAN, library.dylib.name).map_err(damaged)?;
+                if libraries.len() < super::library::LIBRARIES_MAX {
+                    libraries.push(String::from_utf8_lossy(name).into_owned());
+                }
+                search_path = search_path.or_else(|| (!name.starts_with(b"/")).then_some(name));
+            }
+            _ => {}
+        }
+    }
+    let (symbol, address) = plugin_symbol(data, table.ok_or(RejectReason::NotPlugin)?)?;
+    if let Some(path) = search_path {
+        return Err(RejectReason::MachOSearchPath(String::from_utf8_lossy(path).into_owned()));
+    }
+    let handshake = segments.iter().find_map(|segment| handshake(data, segment, address));
+    let outside = || RejectReason::InvalidHandshake("its symbol is outside of the file".to_owned());
+    Ok(PluginLibrary { symbol, handshake: handshake.ok_or_else(outside)?, glibc_needed: None, libraries })
+}
+
+fn starts_with<'d, R: ReadRef<'d>>(data: R, magic: [u8; 4]) -> bool {
+    data.read_bytes_at(0, magic.len() as u64).is_ok_and(|start| start == magic)
+}
+
+/// Returns the name of the plugin's symbol for `dlsym`, and its address.
+fn plugin_symbol<'d, R: ReadRef<'d>>(
+    data: R,
+    table: &SymtabCommand<LittleEndian>,
+) -> Result<(String, u64), RejectReason> {
+    let table = table.symbols::<Header, R>(ENDIAN, data).map_err(damaged)?;
+    let mut symbols = PluginSymbols::default();
+    for symbol in table.iter().filter(|symbol| symbol.is_definition() && symbol.n_type().is_ext()) {
+        // Reading fails for names of more than 4 KiB, which debug builds have. A plugin's name is short.
+        let name = symbol.name(ENDIAN, table.strings()).unwrap_or_default();
+        // The names of C have a leading underscore in the file.
+        if let Some(name) = name.strip_prefix(b"_") {
+            symbols.add(name, symbol.n_value(ENDIAN));
+        }
+    }
+    symbols.into_only()
+}
+
+/// Returns the bytes at an address, if the segment contains all of them.
+fn handshake<'d, R: ReadRef<'d>>(
+    data: R,
+    segment: &SegmentCommand64<LittleEndian>,
+    address: u64,
+) -> Option<[u8; HANDSHAKE_BYTES]> {
+    let (start, size) = segment.file_range(ENDIAN);
+    let offset = address.checked_sub(segment.vmaddr(ENDIAN))?;
+    (offset.checked_add(HANDSHAKE_BYTES as u64)? <= size).then_some(())?;
+    data.read_bytes_at(start.checked_add(offset)?, HANDSHAKE_BYTES as u64).ok()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        inspect::{PluginManifest, parse_library},
+        test_plugin::patched,
+    };
+
+    /// `examples/strategy-c`, linked for `aarch64-apple-darwin`. Its README has the command.
+    fn plugin() -> Vec<u8> {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/elf/strategy-c.dylib");
+        std::fs::read(path).unwrap()
+    }
+
+    fn replaced(from: &[u8], to: &[u8]) -> Vec<u8> {
+        let plugin = plugin();
+        let starts = (0..plugin.len()).filter(|start| plugin[*start..].starts_with(from));
+        starts.fold(plugin.clone(), |bytes, start| patched(&bytes, start, to))
+    }
+
+    #[test]
+    fn reads_the_manifest_of_a_plugin_for_macos() {
+        let library = read(&*plugin()).unwrap();
+        assert_eq!(library.symbol, "libcluster_plugin_v2__strategy_c");
+        let manifest = PluginManifest::parse(&library.symbol, &library.handshake).unwrap();
+        assert_eq!((&*manifest.name, &*manifest.target), ("strategy-c", "aarch64-apple-darwin"));
+        assert_eq!(manifest.names(cluster_sdk::ExportKind::Strategy), ["machines"]);
+        match parse_library(&*plugin()) {
+            Ok(_) => assert_eq!(cluster_sdk::abi::handshake::TARGET, manifest.target),
+            Err(reason) => assert!(reason.to_string().starts_with("built for aarch64-apple-darwin, but ")),
+        }
+    }
+
+    #[test]
+    fn rejects_unsuitable_files() {
+        const FILE_TYPE: usize = 12;
+        const LC_UUID: [u8; 8] = [0x1b, 0, 0, 0, 24, 0, 0, 0];
+        for (content, reason) in [
+            (
+                patched(&plugin(), 0, b"\xca\xfe\xba\xbe"),
+                "a universal file, with code for several processors",
+            ),
+            (patched(&plugin(), FILE_TYPE, &[2]), "an executable, not a shared library"),
+            (replaced(b"_v2__", b"_v3__"), "strategy_c needs ABI 3.x, but cluster-host has 2.0"),
+            (replaced(b"_libcluster_", b"_other"), "a valid shared library, but not a cluster-host plugin"),
+            (
+                replaced(b"/usr/lib/libSystem", b"@rpath/x\0"),
+                "has its own library search path (\"@rpath/x\")",
+            ),
+            // `LC_RPATH` with the same size.
+            (
+                replaced(&LC_UUID, b"\x1c\0\0\x80\x18\0\0\0\x0c\0\0\0/opt\0"),
+                "has its own library search path (\"/opt\")",
+            ),
+        ] {
+            assert_eq!(parse_library(&*content).unwrap_err().to_string(), reason);
+        }
+    }
+
+    #[test]
+    fn rejects_truncated_plugins() {
+        let plugin = plugin();
+        for length in (MAGIC.len()..plugin.len()).rev().step_by(7) {
+            let reason = read(&plugin[..length]).unwrap_err();
+            assert!(matches!(reason, RejectReason::CutOff { .. }), "{length}: {reason}");
+        }
+    }
+
+    #[test]
+    fn survives_a_wrong_bit_in_the_load_commands() {
+        let plugin = plugin();
+        let flipped = |bit: usize| patched(&plugin, bit / 8, &[plugin[bit / 8] ^ (1 << (bit % 8))]);
+        let rejected = (0..8 * 2048).filter(|bit| read(&*flipped(*bit)).is_err()).count();
+        assert!(rejected > 100, "{rejected}");
+    }
+}

@@ -1,0 +1,148 @@
+//! Catches panics before they reach the ABI.
+
+use std::{
+    any::Any,
+    backtrace::{Backtrace, BacktraceStatus},
+    cell::{Cell, RefCell},
+    future::{Future, poll_fn},
+    panic::{self, AssertUnwindSafe, PanicHookInfo},
+    pin::{Pin, pin},
+    sync::Once,
+    task::{Context, Poll},
+    thread,
+};
+
+/// Message and location of a panic.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Panicked(pub(crate) String);
+
+thread_local! {
+    /// Number of nested guards on this thread.
+    static DEPTH: Cell<u32> = const { Cell::new(0) };
+    /// Message of the last panic within a guard.
+    static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Each frame has up to two lines.
+const BACKTRACE_LINES_MAX: usize = 40;
+
+static HOOK: Once = Once::new();
+
+/// Calls code of a plugin. A panic becomes an error, and is not printed.
+pub(crate) fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
+    install_hook();
+    let _scope = PanicScope::enter();
+    panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| Panicked::take(&*payload))
+}
+
+/// Polls a future, and catches its panic.
+pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result<T, Panicked> {
+    let mut future = pin!(future);
+    poll_fn(|context: &mut Context<'_>| {
+        let poll = guarded(|| Pin::as_mut(&mut future).poll(context));
+        match poll {
+            Ok(poll) => poll.map(Ok),
+            Err(panicked) => Poll::Ready(Err(panicked)),
+        }
+    })
+    .await
+}
+
+/// Calls code of the host on a thread of an instance. A panic is printed as usual.
+pub(crate) fn outside<T>(call: impl FnOnce() -> T) -> Result<T, ()> {
+    let _scope = PanicScope::leave();
+    panic::catch_unwind(AssertUnwindSafe(call)).map_err(|_shown_by_the_hook| ())
+}
+
+/// Wraps the panic hook. Outside of a guard, the previous hook is called.
+fn install_hook() {
+    if thread::panicking() {
+        return; // Hooks cannot be changed now; the next call does it.
+    }
+    HOOK.call_once(|| {
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if DEPTH.try_with(Cell::get).unwrap_or(0) == 0 {
+                previous(info);
+            } else {
+                note(info);
+            }
+        }));
+    });
+}
+
+fn note(info: &PanicHookInfo<'_>) {
+    let message = info.payload_as_str().unwrap_or("panic without a message");
+    let text = match info.location() {
+        Some(place) => format!("{message}, at {place}"),
+        None => message.to_owned(),
+    };
+    tracing::error!("panicked: {text}");
+    log_backtrace();
+    LAST.with(|last| {
+        if let Ok(mut last) = last.try_borrow_mut() {
+            *last = Some(text);
+        }
+    });
+}
+
+/// Logs the callers of the code that has panicked, if `RUST_BACKTRACE` is set.
+fn log_backtrace() {
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        let text = backtrace.to_string();
+        // The frames before this marker of the standard library are those of the hook.
+        let frames = text.split_once("__rust_end_short_backtrace").map_or(&*text, |(_, frames)| frames);
+        for line in frames.lines().skip(2).take(BACKTRACE_LINES_MAX) {
+            tracing::error!("backtrace: {line}");
+        }
+    }
+}
+
+impl Panicked {
+    /// Returns the message that the hook recorded, or the payload if another hook is installed.
+    fn take(payload: &(dyn Any + Send)) -> Self {
+        let noted = LAST.with(|last| last.try_borrow_mut().ok().and_then(|mut last| last.take()));
+        let text = || {
+            let text = payload.downcast_ref::<&str>().copied();
+            text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).map(str::to_owned)
+        };
+        Self(noted.or_else(text).unwrap_or_else(|| "panic without a message".to_owned()))
+    }
+}
+
+/// Number of nested guards to restore.
+struct PanicScope(u32);
+
+impl PanicScope {
+    fn enter() -> Self {
+        let depth = DEPTH.get();
+        DEPTH.set(depth.saturating_add(1));
+        Self(depth)
+    }
+
+    fn leave() -> Self {
+        Self(DEPTH.replace(0))
+    }
+}
+
+impl Drop for PanicScope {
+    fn drop(&mut self) {
+        DEPTH.set(self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panics_become_errors() {
+        assert_eq!(guarded(|| 7), Ok(7));
+        let message = |call: fn()| guarded(call).unwrap_err().0;
+        assert!(message(|| panic!("plain")).starts_with("plain, at crates/cluster-sdk/src/abi/guard.rs:"));
+        assert!(message(|| panic!("number {}", 5)).starts_with("number 5, at "));
+        assert!(message(|| panic::panic_any(5_u8)).starts_with("panic without a message, at "));
+    }
+}
