@@ -32,12 +32,12 @@ use std::{
 };
 
 use cluster_core::{Member, Node, NodeName, Observation, TopologyName, membership::SeedEvent};
-use cluster_datagram::{Endpoint, Transport};
 
 pub use self::topology::{DiscoveryOptions, SavedPeers, Seed};
 use self::topology::{Origin, Topology};
 use crate::{
     Detector,
+    datagram::{Endpoint, Transport},
     message::{Body, Members, Message, NodeId, TAGS_MAX, TopologyTag},
 };
 

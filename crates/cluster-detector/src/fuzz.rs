@@ -9,11 +9,11 @@ use std::{
 };
 
 use cluster_core::{Node, TopologyName};
-use cluster_datagram::{Endpoint, Sessions, Version};
 
 use crate::{
     ConnectionTest, Description, Detector, Discovery, DiscoveryOptions, Guard, Location, Message, Options,
     Output, Seed,
+    datagram::{Endpoint, Sessions, Version},
     message::{Ack, Body, Nack, Ping},
 };
 

@@ -42,7 +42,7 @@
 //! 8. An earlier incarnation of a name changes nothing while a later one answers, as in memberlist.
 //! 9. Unanswered pings have a budget. If all replies are late, the rounds become longer: the *local health*.
 //!
-//! [`Detector`] is the state machine, and [`Sessions`](cluster_datagram::Sessions) carries its messages in
+//! [`Detector`] is the state machine, and [`Sessions`] carries its messages in
 //! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
 //! close the Erlang connections to a dead machine, and [`Discovery`] to learn members from seeds.
 //!
@@ -52,6 +52,7 @@
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
 mod budget;
+mod datagram;
 mod detector;
 mod digest;
 mod discovery;
@@ -72,6 +73,7 @@ mod secret_survey;
 mod subscribers;
 
 pub use self::{
+    datagram::{DATAGRAM_BYTES_MAX, Endpoint, Rejection, Sessions, Transport, Version},
     detector::Detector,
     discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, GuardOutput, Participation},

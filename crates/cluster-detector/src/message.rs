@@ -6,10 +6,13 @@
 use std::net::SocketAddr;
 
 use cluster_core::{Liveness, Node, NodeName};
-use cluster_datagram::{Endpoint, Transport};
 use minicbor::{Decode, Encode};
 
-use crate::{digest::Digest, ping_number::PingNumber};
+use crate::{
+    datagram::{Endpoint, Transport},
+    digest::Digest,
+    ping_number::PingNumber,
+};
 
 /// Maximum size of the name, the addresses and the attributes of a node, as
 /// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
@@ -168,7 +171,7 @@ pub(crate) struct Members {
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Secrets {
-    /// See [`Sessions::fingerprints`](cluster_datagram::Sessions::fingerprints).
+    /// See [`Sessions::fingerprints`](crate::Sessions::fingerprints).
     #[n(0)]
     pub(crate) fingerprints: Vec<u32>,
     /// Daemons that watch the sender without being its members. The receiver has no other way to find them.

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 
 use cluster_core::{NodeName, Observation, Suspicion};
-use cluster_datagram::Endpoint;
 
-use crate::message::{Message, NodeId};
+use crate::{
+    datagram::Endpoint,
+    message::{Message, NodeId},
+};
 
 /// Work that a [`Detector`](crate::Detector) requests.
 #[derive(Debug)]

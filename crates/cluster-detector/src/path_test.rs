@@ -6,9 +6,9 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use cluster_core::NodeName;
-use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
+    datagram::{Endpoint, Transport},
     message::{Ack, Body, Description, Message, NodeId, Ping, PingRequest, Revision, Target},
     ping_number::PingNumber,
 };

@@ -8,9 +8,9 @@ use std::{
 };
 
 use cluster_core::{Liveness, NodeName};
-use cluster_datagram::{Endpoint, Transport};
 
 use crate::{
+    datagram::{Endpoint, Transport},
     digest::Digest,
     message::{NodeId, ProbeResult},
     peer::{GRACE_PERIOD, Peer, Subscription},

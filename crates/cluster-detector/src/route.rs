@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use cluster_datagram::{Endpoint, Transport};
+use crate::datagram::{Endpoint, Transport};
 
 /// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
 /// daemons can run on one machine.

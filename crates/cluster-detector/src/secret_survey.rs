@@ -4,10 +4,9 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use cluster_datagram::Endpoint;
-
 use crate::{
     Detector,
+    datagram::Endpoint,
     message::{Body, ITEMS_MAX, Message, Secrets},
 };
 
@@ -17,7 +16,7 @@ const DAEMONS_MAX: usize = 100_000;
 /// Both sides of the survey, without I/O.
 #[derive(Debug, Default)]
 pub struct SecretSurvey {
-    /// The local daemon's [fingerprints](cluster_datagram::Sessions::fingerprints).
+    /// The local daemon's [fingerprints](crate::Sessions::fingerprints).
     pub own: Vec<u32>,
     /// The fingerprints of the daemon at each address, once it has answered.
     pub reports: BTreeMap<SocketAddr, Option<Vec<u32>>>,

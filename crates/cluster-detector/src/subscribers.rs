@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_datagram::{Endpoint, Transport};
+use crate::datagram::{Endpoint, Transport};
 
 /// Time for which a ping subscribes its sender. In this time, a daemon renews 5,000 subscriptions.
 const LEASE: Duration = Duration::from_mins(3);

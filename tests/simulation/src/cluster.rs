@@ -10,8 +10,7 @@ use cluster_core::{
     Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
-use cluster_datagram::{Endpoint, Transport};
-use cluster_detector::Message;
+use cluster_detector::{Endpoint, Message, Transport};
 use cluster_sdk::LocalNode;
 
 use crate::{

@@ -15,9 +15,9 @@ use cluster_core::{
         TopologySpec,
     },
 };
-use cluster_datagram::{Endpoint, Sessions};
 use cluster_detector::{
-    Description, Detector, Discovery, DiscoveryOptions, Location, NodeId, Output, SavedPeers, Seed,
+    Description, Detector, Discovery, DiscoveryOptions, Endpoint, Location, NodeId, Output, SavedPeers, Seed,
+    Sessions,
 };
 use cluster_sdk::{LocalNode, RegistryProtocol};
 use strategy_gossip::protocol::Protocol;

@@ -8,10 +8,9 @@ use std::{
 };
 
 use cluster_core::{Liveness, Node, NodeName, PortState};
-use cluster_datagram::{Endpoint, Transport};
 use cluster_detector::{
-    ConnectionTest, Description, Detector, Guard, GuardOutput, Location, Message, NodeId, Options, Output,
-    Participation,
+    ConnectionTest, Description, Detector, Endpoint, Guard, GuardOutput, Location, Message, NodeId, Options,
+    Output, Participation, Transport,
 };
 
 use crate::{Erlang, later_version};

@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
 use cluster_core::{Node, NodeName, PortState, Snapshot, TopologyName, membership::OperationId};
-use cluster_datagram::Transport;
-use cluster_detector::{NodeId, SavedPeers};
+use cluster_detector::{NodeId, SavedPeers, Transport};
 
 use crate::{clock::Clock, daemon::Daemon};
 

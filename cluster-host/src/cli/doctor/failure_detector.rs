@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
-use cluster_datagram::Transport;
-use cluster_detector::Paths;
+use cluster_detector::{Paths, Transport};
 use cluster_sdk::Check;
 
 use crate::{

@@ -7,6 +7,7 @@ mod network;
 mod paths;
 mod seeds;
 mod socket;
+mod spare_socket;
 mod streams;
 
 use std::{
@@ -23,9 +24,9 @@ use cluster_core::{
     TopologyName,
     membership::{Effect, SeedEvent},
 };
-use cluster_datagram::Version;
 use cluster_detector::{
     Description, Detector, Discovery, Location, NodeId, Options, Output, PORTS, Participation, SecretSurvey,
+    Version,
 };
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};

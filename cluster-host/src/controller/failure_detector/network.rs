@@ -2,8 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
-use cluster_datagram::{DATAGRAM_BYTES_MAX, Endpoint, Rejection, Sessions, Transport};
-use cluster_detector::Message;
+use cluster_detector::{DATAGRAM_BYTES_MAX, Endpoint, Message, Rejection, Sessions, Transport};
 
 use super::{socket::Sockets, streams::Streams};
 use crate::{

@@ -5,10 +5,11 @@ use std::{
     net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use cluster_datagram::{Sessions, SpareSocket};
-use cluster_detector::PORTS;
+use cluster_detector::{PORTS, Sessions};
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
+
+use super::spare_socket::SpareSocket;
 
 /// Connections that the kernel accepts for a paused daemon.
 const BACKLOG: i32 = 1024;

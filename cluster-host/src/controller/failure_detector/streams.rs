@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_core::PortState;
-use cluster_datagram::DATAGRAM_BYTES_MAX;
+use cluster_detector::DATAGRAM_BYTES_MAX;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},

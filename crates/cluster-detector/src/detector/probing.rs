@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use cluster_core::{NodeName, Observation};
-use cluster_datagram::Endpoint;
 
 use super::Detector;
 use crate::{
     budget::Priority,
+    datagram::Endpoint,
     message::{Alert, NodeId, ProbeResult, Target},
     output::{Output, SuspicionEvent},
     peer::GRACE_PERIOD,

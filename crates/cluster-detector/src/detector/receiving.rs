@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_datagram::Endpoint;
-
 use super::Detector;
 use crate::{
     budget::Priority,
+    datagram::Endpoint,
     message::{Ack, Alert, Body, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest, Target},
     output::{Output, SuspicionEvent},
     peer::{GRACE_PERIOD, Peer, Subscription},

@@ -4,10 +4,10 @@
 use std::time::Instant;
 
 use cluster_core::Liveness;
-use cluster_datagram::Endpoint;
 
 use super::{Detector, PROBE_INTERVAL};
 use crate::{
+    datagram::Endpoint,
     digest::Digest,
     message::{Body, ITEMS_MAX, NodeId, Target},
     peer::{Peer, Subscription},

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use cluster_datagram::{Endpoint, Transport};
-
 use super::Detector;
 use crate::{
+    datagram::{Endpoint, Transport},
     message::{ADVERTISE_ATTRIBUTE, Body, ITEMS_MAX, Join, Message, NodeId, Ping, PingRequest, Target},
     output::Output,
     peer::Subscription,

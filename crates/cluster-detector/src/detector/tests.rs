@@ -3,10 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use cluster_core::{Liveness, Node};
-use cluster_datagram::Endpoint;
 
 use super::*;
-use crate::message::{Ack, Alert, ITEMS_MAX, Message, Ping, ProbeResult, Revision};
+use crate::{
+    datagram::Endpoint,
+    message::{Ack, Alert, ITEMS_MAX, Message, Ping, ProbeResult, Revision},
+};
 
 fn describe(number: u32) -> Description {
     Description::new(Node::try_new(&format!("n@{number}")).unwrap(), false)

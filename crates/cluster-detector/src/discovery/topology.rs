@@ -8,11 +8,11 @@ use std::{
 };
 
 use cluster_core::{Allow, Node, NodeName, Observation, Reason, membership::SeedEvent};
-use cluster_datagram::Endpoint;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Detector, PORTS,
+    datagram::Endpoint,
     message::{Body, Group, Members, MembersRequest, Message, NodeId, Recall, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,

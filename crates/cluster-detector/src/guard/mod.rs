@@ -26,11 +26,11 @@ use std::{
 };
 
 use cluster_core::{Liveness, NodeName, Obstacle};
-use cluster_datagram::Endpoint;
 
 use self::{gate::Gate, participants::Participants, poll::Poll, vote::Vote};
 pub use self::{output::GuardOutput, participants::Participation, poll::ConnectionTest};
 use crate::{
+    datagram::Endpoint,
     detector::{Detector, PROBE_INTERVAL},
     message::{Body, GuardMessage, Message, NodeId, Summary},
     peer::ConnectionAge,

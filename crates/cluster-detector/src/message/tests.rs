@@ -1,9 +1,9 @@
 use std::net::Ipv6Addr;
 
 use cluster_core::FAILURE_BYTES_MAX;
-use cluster_datagram::{DATAGRAM_BYTES_MAX, Sessions};
 
 use super::*;
+use crate::datagram::{DATAGRAM_BYTES_MAX, Sessions};
 
 /// Returns a message of the node 7 with the revision `[1, 2]`. The bytes follow RFC 8949, appendix B.
 fn with_body(body: &[u8]) -> Vec<u8> {

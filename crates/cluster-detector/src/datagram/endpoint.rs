@@ -4,6 +4,10 @@ use std::net::SocketAddr;
 
 use minicbor::{Decode, Encode};
 
+/// Maximum size of a datagram. It fits in one packet on each path that can carry IPv6, as in
+/// [QUIC](https://www.rfc-editor.org/rfc/rfc9000#section-14).
+pub const DATAGRAM_BYTES_MAX: usize = 1_200;
+
 /// Protocol that carries a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]

@@ -12,14 +12,14 @@ use socket2::{Domain, Socket, Type};
 /// Linux keeps the datagrams for a dead neighbour in the send buffer until ARP gives up, after 3 s. About 250 of
 /// them fill the buffer, and the socket then refuses the datagrams for living machines too.
 #[derive(Debug, Default)]
-pub struct SpareSocket(Option<Socket>);
+pub(super) struct SpareSocket(Option<Socket>);
 
 impl SpareSocket {
     /// Sends a datagram from any port at the address `from`, without waiting.
     ///
     /// # Errors
     /// The error of the system.
-    pub fn send(&mut self, from: IpAddr, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
+    pub(super) fn send(&mut self, from: IpAddr, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
         match self.0.as_ref().map(|socket| socket.send_to(datagram, &to.into())) {
             Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
             Some(result) => return result.map(drop),

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Answers go to the source of a datagram, so that they pass NAT. If the highest bit of the kind is set, the source
-//! is a [`SpareSocket`](crate::SpareSocket), and answers go to the port in the handshake.
+//! is a spare socket, and answers go to the port in the handshake.
 //!
 //! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
 //! [Noise]: https://noiseprotocol.org/noise.html
@@ -30,7 +30,11 @@ use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 
-use crate::{DATAGRAM_BYTES_MAX, Endpoint, Transport, Version, window::Window};
+use super::{
+    endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
+    version::Version,
+    window::Window,
+};
 
 /// The last byte is the protocol version that has introduced this handshake. Later versions keep it.
 const MAGIC: &[u8] = b"CHFD\x03";
@@ -301,7 +305,7 @@ impl Sessions {
         self.transmits.pop_front()
     }
 
-    /// Marks a datagram that is sent from a [`SpareSocket`](crate::SpareSocket).
+    /// Marks a datagram that is sent from a spare socket.
     pub fn mark_as_spare(datagram: &mut [u8]) {
         if let Some(kind) = datagram.get_mut(MAGIC.len()) {
             *kind |= FROM_SPARE;

@@ -1,0 +1,15 @@
+//! Encrypted datagrams between the failure detectors of two daemons.
+//!
+//! Replaying a recorded datagram must have no effect, and we can't trust wall clocks. Two daemons therefore start
+//! with a handshake, after which each datagram carries a counter that a sliding window accepts only once.
+
+mod endpoint;
+mod session;
+mod version;
+mod window;
+
+pub use self::{
+    endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
+    session::{Rejection, Sessions},
+    version::Version,
+};
