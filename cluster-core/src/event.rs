@@ -24,6 +24,10 @@ pub struct Event {
     pub node: Option<NodeName>,
     /// The member after the change; `None` (null in JSON) if it was removed.
     pub member: Option<Arc<Member>>,
+    /// For [`EventKind::NodeUpdated`], the member's keys that differ from before: `state`, `reason`, `incarnation`,
+    /// `addresses`, `topologies`, `evidence` or `attributes.KEY`. An empty list is absent.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Vec::is_empty"))]
+    pub changed: Vec<String>,
     /// Topology that caused the change.
     pub topology: Option<TopologyName>,
     /// Status of the topology after [`EventKind::TopologyChanged`]; absent if it was removed.

@@ -333,6 +333,7 @@ mod tests {
             evidence: SavedEvidence::default(),
         };
         let event = Event {
+            changed: Vec::new(),
             revision: 7,
             kind: EventKind::NodeDown,
             node: Some(member.name.clone()),

@@ -233,6 +233,34 @@ impl Member {
         self.has_been_up() || is_connected || (self.evidence.answered && !self.has_connector())
     }
 
+    /// Returns the JSON keys in which this member differs from an older version of it.
+    pub(crate) fn changed_since(&self, old: &Self) -> Vec<String> {
+        let fields = [
+            ("state", self.state != old.state),
+            ("reason", self.reason != old.reason),
+            ("incarnation", self.incarnation != old.incarnation),
+            ("addresses", self.addresses != old.addresses),
+            ("topologies", self.topologies != old.topologies),
+            ("evidence", self.evidence != old.evidence),
+        ];
+        let mut changed = Vec::new();
+        for (key, differs) in fields {
+            if differs {
+                changed.push(key.to_owned());
+            }
+        }
+
+        // The old keys matter too, because an attribute may have been removed.
+        let keys =
+            BTreeSet::from_iter(self.attributes.iter().chain(old.attributes.iter()).map(|(key, _)| key));
+        for key in keys {
+            if self.attributes.get(key) != old.attributes.get(key) {
+                changed.push(format!("attributes.{key}"));
+            }
+        }
+        changed
+    }
+
     /// Returns the member in the state `down`.
     pub(crate) fn down(&self, reason: Option<Reason>, wall: SystemTime) -> Self {
         let topologies = self.topologies.iter().map(|report| match report.connection {

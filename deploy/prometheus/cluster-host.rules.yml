@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "No instance of service {{ $labels.service }} is up in cluster {{ $labels.cluster }}"
           description: >-
-            cluster-host members --attribute service=NAME prints the reason for each instance. If you have removed the
+            cluster-host members --service NAME prints the reason for each instance. If you have removed the
             service, this alert ends after an hour.
 
       - alert: ClusterTopologyUnhealthy

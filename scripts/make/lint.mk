@@ -55,4 +55,4 @@ workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micr
 
 .PHONY: reference
 reference: ## Generate docs/reference/configuration.md
-	UPDATE_EXPECT=1 $(CARGO) test --test e2e -- guide::reference::
+	UPDATE_EXPECT=1 $(CARGO) test --lib -- the_reference_is_up_to_date

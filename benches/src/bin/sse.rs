@@ -203,6 +203,7 @@ impl Host {
                 ));
                 while let Some(reason_bytes) = wanted.recv().await {
                     let event = Event {
+                        changed: Vec::new(),
                         revision: publishing.revision() + 1,
                         kind: EventKind::NodeUp,
                         node: Some(up.name.clone()),

@@ -350,6 +350,10 @@ impl Membership {
     fn emit(&mut self, kind: EventKind, member: Option<Member>, change: Change<'_>) {
         let Change { node, cause, now } = change;
         self.revision = self.revision.saturating_add(1);
+        let changed = match (self.members.get(node), &member) {
+            (Some(old), Some(new)) if kind == EventKind::NodeUpdated => new.changed_since(old),
+            _ => Vec::new(),
+        };
         let member = member.map(Arc::new);
         match &member {
             Some(member) => self.members.insert(node.clone(), Arc::clone(member)),
@@ -360,6 +364,7 @@ impl Membership {
             revision: self.revision,
             kind,
             node: Some(node.clone()),
+            changed,
             topology: cause.topology.clone(),
             status: None,
             reason: cause.reason.clone().or_else(own_reason),

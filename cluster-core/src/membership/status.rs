@@ -45,6 +45,7 @@ impl Membership {
     pub(super) fn publish_topology(&mut self, name: &TopologyName, reason: Option<Reason>, now: Now) {
         self.revision = self.revision.saturating_add(1);
         self.events.push(Event {
+            changed: Vec::new(),
             revision: self.revision,
             kind: EventKind::TopologyChanged,
             node: None,

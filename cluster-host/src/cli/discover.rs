@@ -33,15 +33,15 @@ If the strategy reports no result in time, the command prints the reason, and th
 pub(super) struct DiscoverArgs {
     /// Name of the strategy
     name: String,
-    /// Options of the strategy: JSON, TOML, or @FILE [default: no options]
+    /// The strategy's options: JSON, TOML, or @FILE [default: no options]
     #[arg(long, value_name = "CONFIG")]
     config: Option<String>,
     #[command(flatten)]
     daemon: DaemonArgs,
-    /// Name of the cluster, for the strategy gossip
+    /// Cluster name, for the gossip strategies
     #[arg(long, value_name = "NAME", default_value = CLUSTER_DEFAULT)]
     cluster: String,
-    /// Longest time to wait for a result
+    /// How long to wait for a result
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     timeout: ConfigDuration,
     /// Print one JSON object

@@ -3,19 +3,18 @@
 use std::{
     io::{self, Write},
     pin::pin,
-    sync::Arc,
     time::Duration,
 };
 
 use clap::Args;
 use cluster_client::{Message, Update};
-use cluster_core::{Event, Member};
+use cluster_core::Event;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
-    output::{Colour, STATES, count, headline},
+    output::{Colour, headline, members_summary, plain},
     print_error,
 };
 
@@ -124,7 +123,7 @@ async fn stdout_closed() {
     }
 }
 
-/// Prints one line: the time, the kind, the node, its new state, the topology, the reason and the cursor.
+/// Prints one line: the time, the kind, the node, its new state, what changed, the topology, the reason and the cursor.
 pub(super) fn print(
     out: &mut dyn Write,
     message: &Message,
@@ -140,7 +139,7 @@ pub(super) fn print(
     write!(out, "{}  {}{padding}", humantime::format_rfc3339_millis(at), colour.word(kind))?;
     match update {
         Update::Resync(resync) => {
-            write!(out, "  {}", summary(&resync.members))?;
+            write!(out, "  {}", members_summary(&resync.members))?;
             if let Some(reason) = &resync.reason {
                 write!(out, "  reason=\"{}\"", headline(reason))?;
             }
@@ -158,6 +157,9 @@ fn print_details(out: &mut dyn Write, event: &Event, colour: Colour) -> io::Resu
     if let Some(member) = &event.member {
         write!(out, "  {}", colour.word(member.state.as_str()))?;
     }
+    if !event.changed.is_empty() {
+        write!(out, "  changed={}", plain(&event.changed.join(",")))?;
+    }
     if let Some(status) = &event.status {
         write!(out, "  {}", colour.word(status.health.as_str()))?;
     }
@@ -168,15 +170,4 @@ fn print_details(out: &mut dyn Write, event: &Event, colour: Colour) -> io::Resu
         Some(reason) => write!(out, "  reason=\"{}\"", headline(reason.message())),
         None => Ok(()),
     }
-}
-
-/// Returns `3 members: 2 up, 1 down`.
-fn summary(members: &[Arc<Member>]) -> String {
-    let states = STATES.map(|state| {
-        let number = members.iter().filter(|member| member.state == state).count();
-        (number > 0).then(|| format!("{number} {state}"))
-    });
-    let states: Vec<String> = states.into_iter().flatten().collect();
-    let colon = if states.is_empty() { "" } else { ": " };
-    format!("{}{colon}{}", count(members.len(), "member"), states.join(", "))
 }

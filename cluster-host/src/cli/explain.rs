@@ -39,7 +39,7 @@ Examples:
   cluster-host explain app@10.0.0.7
   cluster-host explain app@10.0.0.7 --json")]
 pub(super) struct ExplainArgs {
-    /// Name of the node: name@host
+    /// Node name: name@host
     #[arg(value_name = "NODE")]
     node: String,
     /// Print one JSON object
@@ -331,7 +331,7 @@ fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) ->
         writeln!(out, "    {}", plain(&details.join(", ")))?;
     }
     if node.is_leaving() {
-        writeln!(out, "    it announced that it leaves")?;
+        writeln!(out, "    it has announced that it is leaving")?;
     }
     if !node.is_ready() {
         writeln!(out, "    its strategy reports it as not ready")?;
@@ -359,8 +359,7 @@ fn print_connection(
         when(connection.since, now)
     )?;
     if connection.failures > 0 {
-        let plural = if connection.failures == 1 { "" } else { "s" };
-        write!(out, "; {} failure{plural}", connection.failures)?;
+        write!(out, "; {}", count(connection.failures as usize, "failure"))?;
     }
     writeln!(out, "{}", next_attempt(std::slice::from_ref(connection), now))?;
     if let Some(reason) = &connection.retained_reason {

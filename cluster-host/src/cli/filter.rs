@@ -2,6 +2,7 @@
 
 use clap::Args;
 use cluster_client::{FilterError, MemberFilter};
+use cluster_core::SERVICE_ATTRIBUTE;
 
 // Without a doc comment, which would replace the description of the command.
 #[derive(Debug, Default, Args)]
@@ -12,6 +13,9 @@ pub(super) struct FilterArgs {
     /// Only the local node and the members of this topology
     #[arg(long, value_name = "NAME")]
     pub(super) topology: Option<String>,
+    /// Only the instances of this service
+    #[arg(long, value_name = "NAME")]
+    pub(super) service: Option<String>,
     /// Only members with this attribute; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub(super) attribute: Vec<String>,
@@ -24,6 +28,9 @@ impl FilterArgs {
             [("state", &*self.state), ("topology", self.topology.as_slice()), ("attribute", &self.attribute)]
         {
             values.iter().try_for_each(|value| filter.add(name, value))?;
+        }
+        if let Some(service) = &self.service {
+            filter.attributes.push((SERVICE_ATTRIBUTE.to_owned(), service.clone()));
         }
         Ok(filter)
     }

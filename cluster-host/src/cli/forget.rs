@@ -15,13 +15,13 @@ A node that a list or a registry still reports can't be removed: remove it there
 
 Examples:
   cluster-host forget app@10.0.0.7
-  cluster-host topologies --json | jq -r '.topologies[].missing[]' | xargs -n 1 cluster-host forget";
+  cluster-host topologies --json | jq -r '.topologies[].missing[].name' | xargs -n 1 cluster-host forget";
 
-/// Remove a node that is gone from the whole cluster
+/// Remove a retired node from the whole cluster
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ForgetArgs {
-    /// Name of the node: name@host
+    /// Node name: name@host
     #[arg(value_name = "NODE")]
     node: String,
     /// Print one JSON object

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::clock;
 
-/// Show the position and the last error of each hook
+/// Show each hook's progress and its last error
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  cluster-host hooks\n  cluster-host hooks --json")]
 pub(super) struct HooksArgs {
@@ -35,7 +35,14 @@ pub(super) async fn run(args: HooksArgs, out: &mut dyn Write) -> Result<Exit, Co
     })
 }
 
-/// Prints a table. An error that is over is only in the JSON.
+/// Returns why a hook is failing now. A failure that it has recovered from appears only in the JSON.
+pub(super) fn current_failure(hook: &Hook) -> Option<&str> {
+    match &hook.last_failure {
+        Some(failure) if hook.last_success < Some(failure.at) => Some(&failure.reason),
+        _ => hook.save_error.as_deref(),
+    }
+}
+
 pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour: Colour) -> io::Result<()> {
     let titles = [
         "NAME",
@@ -51,9 +58,6 @@ pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour
     ];
     let mut table = Table::new(titles);
     for hook in hooks {
-        let is_failing = |failed_at| hook.last_success.is_none_or(|success| success < failed_at);
-        let failure = hook.last_failure.as_ref().filter(|failure| is_failing(failure.at));
-        let reason = failure.map(|failure| &*failure.reason).or(hook.save_error.as_deref());
         table.row([
             Cell::from(&*hook.name),
             hook.lag.map_or_else(|| "resync".to_owned(), |lag| lag.to_string()).into(),
@@ -67,7 +71,7 @@ pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour
                 .into(),
             hook.cursor.to_string().into(),
             Cell::from(&*hook.action),
-            headline(reason.unwrap_or_default()).into(),
+            headline(current_failure(hook).unwrap_or_default()).into(),
         ]);
     }
     table.print(out, colour)

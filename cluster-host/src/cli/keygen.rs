@@ -22,7 +22,7 @@ Examples:
   cluster-host keygen secret
   sudo install -o cluster-host -m 400 secret /etc/cluster-host/    # for the systemd service")]
 pub(super) struct KeygenArgs {
-    /// New file, which only its owner can read [default: standard output]
+    /// File to create; only its owner will be able to read it [default: standard output]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }

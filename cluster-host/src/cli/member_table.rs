@@ -11,7 +11,7 @@ use cluster_core::{ConnectionState, Member, MemberTopology, NodeName};
 
 use super::output::{Cell, Colour, Table, age, plain, removal};
 
-const TITLES: [&str; 7] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "INCARNATION", "ADDRESSES", "REASON"];
+const TITLES: [&str; 6] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES", "REASON"];
 
 /// Prints the complete table. If the `versions` of daemons are known, they have a column before the reason.
 pub(super) fn print(
@@ -45,7 +45,6 @@ fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
         Cell::word(member.state.as_str()),
         age(member.since, now).into(),
         topologies(&member.topologies).into(),
-        member.incarnation.map(|number| number.to_string()).unwrap_or_default().into(),
         plain(&member.addresses.join(" ")).into(),
         plain(&reason(member, now)).into(),
     ]

@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use clap::Args;
 use cluster_client::{MemberFilter, Members, Topology};
-use cluster_core::{Health, NodeName, ReasonCode};
+use cluster_core::{Health, ReasonCode};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -22,14 +22,15 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 States:
-  discovered  a strategy reports the node, but it was never up
+  discovered  a strategy reports the node, but it has never been up
   up          the node is connected; with connect = \"none\", it answers or sends heartbeats
               (without the failure detector, a strategy that lists it is enough)
   down        the connection is lost, its check fails, or the failure detector finds it dead
-  leaving     the node announced that it leaves
+  leaving     the node has announced that it is leaving
 
 Examples:
   cluster-host members
+  cluster-host members --service web
   watch cluster-host members
   cluster-host members --state up --attribute role=api --json | jq -r '.members[].name'")]
 pub(super) struct MembersArgs {
@@ -68,7 +69,7 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
             writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
         }
         if !members.unwatched.is_empty() {
-            let names = few(&Vec::from_iter(members.unwatched.iter().map(NodeName::as_str)));
+            let names = few(&members.unwatched);
             writeln!(out, "\nnot watched by the failure detector: {}\n  {UNWATCHED_HELP}", plain(&names))?;
         }
         for topology in &topologies {

@@ -11,6 +11,7 @@ mod explain;
 mod filter;
 mod forget;
 mod form;
+mod help;
 mod hooks;
 mod keygen;
 pub(crate) mod logging;
@@ -19,13 +20,14 @@ mod members;
 mod node;
 mod options;
 mod output;
+mod overview;
 pub mod plugins;
 mod ready;
-mod reference;
 mod reload;
 mod run;
 mod secrets;
 mod services;
+mod status;
 mod stdio;
 pub mod strategies;
 mod topologies;
@@ -37,7 +39,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use cluster_client::{Address, Client, Error as ClientError, FilterError, Instance, Response};
 use cluster_sdk::abi::PluginEntry;
 
@@ -48,9 +50,9 @@ use crate::{
 
 const AFTER_HELP: &str = "\
 Examples:
-  cluster-host check --config cluster.toml    Find errors in a configuration
-  cluster-host run --config cluster.toml      Start the daemon
-  cluster-host members                        List the members of the running cluster
+  cluster-host run --config cluster.toml    Start the daemon
+  cluster-host status                       See how the cluster is doing
+  cluster-host help members                 Read about one command
 
 Exit codes:
   0  success
@@ -90,6 +92,7 @@ enum CliCommand {
     Run(RunArgs),
     Check(check::CheckArgs),
     Keygen(keygen::KeygenArgs),
+    Status(status::StatusArgs),
     Members(members::MembersArgs),
     Services(services::ServicesArgs),
     Events(events::EventsArgs),
@@ -105,16 +108,14 @@ enum CliCommand {
     Forget(forget::ForgetArgs),
     Secrets(secrets::SecretsArgs),
     Hooks(hooks::HooksArgs),
-    /// List strategies and connectors, or show the options of one of them
+    /// List the strategies and connectors, or show one's options
     #[command(after_help = "Examples:\n  cluster-host strategies\n  cluster-host strategies gossip")]
     Strategies(strategies::StrategiesArgs),
     Discover(discover::DiscoverArgs),
-    /// List the plugin files, or create a new plugin
+    /// List, install, create and test plugins
     #[command(after_help = PLUGINS_EXAMPLES)]
     Plugins(plugins::PluginsArgs),
     Completions(completions::CompletionsArgs),
-    #[command(hide = true)]
-    ConfigReference(reference::ReferenceArgs),
 }
 
 /// Run the daemon in the foreground
@@ -124,8 +125,7 @@ pub(super) struct RunArgs {
     /// Configuration file (TOML)
     #[arg(long, value_name = "FILE", required_unless_present = "stdio")]
     pub(super) config: Option<PathBuf>,
-    /// Run as part of the process that starts the daemon, which controls it by lines of JSON on standard
-    /// input and output
+    /// Run as a child process, which its parent controls with lines of JSON on standard input and output
     #[arg(long, conflicts_with = "config")]
     pub(super) stdio: bool,
     #[command(flatten)]
@@ -133,16 +133,16 @@ pub(super) struct RunArgs {
     /// Address of the API; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     pub(super) listen: Vec<ListenAddress>,
-    /// Name of this daemon, if the machine has several. It selects the default socket
+    /// Name of this daemon, if the machine has several. Each gets its own default socket
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
-    /// Group whose members may use the socket, also to drain the node
+    /// Group whose members may use the socket, which also lets them drain the node
     #[arg(long, value_name = "GROUP")]
     socket_group: Option<String>,
-    #[arg(help = "Additional address for /healthz, /ready and /metrics only, such as [::]:4445")]
+    #[arg(help = "Extra address for /healthz, /ready and /metrics only, such as [::]:4445")]
     #[arg(long, value_name = "ADDR:PORT|unix:PATH")]
     pub(super) probe_listen: Option<ListenAddress>,
-    /// Format of the log lines
+    /// Log format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     pub(super) log_format: LogFormat,
     /// Log level: off, error, warn, info, debug, trace, or a list of MODULE=LEVEL
@@ -204,7 +204,7 @@ pub(super) enum Exit {
 #[doc(hidden)]
 #[must_use]
 pub fn command() -> clap::Command {
-    Cli::command()
+    help::with_groups(Cli::command())
 }
 
 /// Runs the command in the arguments of the process.
@@ -223,7 +223,7 @@ pub fn command() -> clap::Command {
 /// ```
 #[must_use]
 pub fn main() -> ExitCode {
-    match Cli::try_parse() {
+    match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
         Err(error) => {
             // If the output is closed, there is nothing left to do.
@@ -251,7 +251,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Discover(args) => print(|out| discover::discover(&args, out)),
         CliCommand::Doctor(args) => print(|out| doctor::doctor(args, out)),
         CliCommand::Completions(args) => print(|out| completions::run(&args, Cli::command(), out)),
-        CliCommand::ConfigReference(args) => print(|out| reference::reference(&args, out)),
+        CliCommand::Status(args) => request(async |out| status::run(args, out).await).into(),
         CliCommand::Members(args) => request(async |out| members::run(args, out).await).into(),
         CliCommand::Services(args) => request(async |out| services::run(args, out).await).into(),
         CliCommand::Events(args) => request(async |out| events::run(args, out).await).into(),

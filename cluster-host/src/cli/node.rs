@@ -26,14 +26,14 @@ pub(super) struct DrainArgs {
     /// Why the node is held; every daemon shows it
     #[arg(long, value_name = "TEXT", requires = "hold")]
     reason: Option<String>,
-    /// End the drain, also a held one
+    /// End the drain, even if it is held
     #[arg(long)]
     cancel: bool,
     #[command(flatten)]
     api: ApiArgs,
 }
 
-/// Change the attributes of the local node, and print all of them
+/// Set or remove the local node's attributes, and print the result
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The changes take precedence over [node] in the configuration. They last until the machine reboots.

@@ -1,5 +1,8 @@
 //! Tables of options, created from JSON schemas.
 
+#[cfg(test)]
+mod reference_tests;
+
 use std::fmt;
 
 use cluster_sdk::host::SchemaNode;
@@ -32,71 +35,6 @@ impl OptionTable {
     fn of_table(table: SchemaNode<'_>) -> Self {
         Self(table.properties().flat_map(|(key, option)| rows(table, key, option, NESTING_MAX)).collect())
     }
-
-    /// Returns the table as Markdown. `applied` returns when a change of an option takes effect.
-    pub(super) fn markdown(&self, applied: Option<&dyn Fn(&str) -> &'static str>) -> String {
-        if self.0.is_empty() {
-            return "No options.\n".to_owned();
-        }
-        let mut lines = match applied {
-            Some(_) => {
-                "| option | type | default | a change takes effect | |\n|---|---|---|---|---|\n".to_owned()
-            }
-            None => "| option | type | default | |\n|---|---|---|---|\n".to_owned(),
-        };
-        let cell = |text: &str| text.replace('|', "\\|");
-        let code = |text: &str| format!("`{}`", cell(text));
-        for OptionRow { name, type_name, default, description } in &self.0 {
-            let default = match default.as_str() {
-                "required" | "-" => default.clone(),
-                value => code(value),
-            };
-            let applied = applied.map_or_else(String::new, |applied| format!(" {} |", applied(name)));
-            let (name, type_name) = (code(name), cell(type_name));
-            lines
-                .extend([format!("| {name} | {type_name} | {default} |{applied} {} |\n", cell(description))]);
-        }
-        lines
-    }
-}
-
-/// One table of a configuration, or the options outside of all tables.
-pub(super) struct Section {
-    /// Name of the table, or an empty string.
-    pub(super) key: String,
-    /// Heading as in the file: `[node]`, `[topologies.NAME]`, `[[on_event]]`.
-    pub(super) heading: String,
-    pub(super) description: String,
-    pub(super) options: OptionTable,
-}
-
-/// Returns the tables of a configuration, starting with the options outside of all tables.
-pub(super) fn sections(schema: &Value) -> Vec<Section> {
-    let root = SchemaNode::new(schema);
-    let (mut top, mut sections) = (Vec::new(), Vec::new());
-    for (key, option) in root.properties() {
-        let (table, heading) =
-            match (option.child("additionalProperties").and_then(only_table), only_table(option)) {
-                (Some((table, "")), _) => (table, format!("[{key}.NAME]")),
-                (_, Some((table, ""))) => (table, format!("[{key}]")),
-                (_, Some((table, _))) => (table, format!("[[{key}]]")),
-                (_, None) => {
-                    top.extend(rows(root, key, option, NESTING_MAX));
-                    continue;
-                }
-            };
-        let description = [option, table].iter().find_map(|node| node.get("description")?.as_str());
-        let description = description.unwrap_or_default().to_owned();
-        sections.push(Section {
-            key: key.to_owned(),
-            heading,
-            description,
-            options: OptionTable::of_table(table),
-        });
-    }
-    let options = OptionTable(top);
-    let top = Section { key: String::new(), heading: String::new(), description: String::new(), options };
-    std::iter::once(top).chain(sections).collect()
 }
 
 impl fmt::Display for OptionTable {

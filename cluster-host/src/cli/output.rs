@@ -1,19 +1,20 @@
 //! Text output: tables, durations, colours, and the errors of a configuration.
 
 use std::{
-    fmt::Write as _,
+    fmt::{Display, Write as _},
     io::{self, IsTerminal as _, StdoutLock, Write},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use cluster_core::{MemberState, MissingNode};
+use cluster_core::{Member, MemberState, MissingNode};
 use comfy_table::{Row, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 
 use crate::config::Diagnostic;
 
 /// States in the order of summaries.
-pub(super) const STATES: [MemberState; 4] =
+const STATES: [MemberState; 4] =
     [MemberState::Up, MemberState::Discovered, MemberState::Down, MemberState::Leaving];
 
 /// Returns the standard output.
@@ -175,16 +176,30 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 }
 
 /// Returns the first names of a list: `a, b, c, d and 2 more`.
-pub(super) fn few(names: &[&str]) -> String {
+pub(super) fn few(names: impl IntoIterator<Item: Display>) -> String {
     const SHOWN_MAX: usize = 4;
-    match names.split_at_checked(SHOWN_MAX) {
-        Some((shown, more @ [_, ..])) => format!("{} and {} more", shown.join(", "), more.len()),
-        _ => names.join(", "),
+
+    let mut names = names.into_iter();
+    let shown = Vec::from_iter(names.by_ref().take(SHOWN_MAX).map(|name| name.to_string())).join(", ");
+    match names.count() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }
 
+/// Returns `3 members: 2 up, 1 down`.
+pub(super) fn members_summary(members: &[Arc<Member>]) -> String {
+    let states = STATES.map(|state| {
+        let number = members.iter().filter(|member| member.state == state).count();
+        (number > 0).then(|| format!("{number} {state}"))
+    });
+    let states: Vec<String> = states.into_iter().flatten().collect();
+    let colon = if states.is_empty() { "" } else { ": " };
+    format!("{}{colon}{}", count(members.len(), "member"), states.join(", "))
+}
+
 /// Returns the pairs as `a=1 b=2`.
-pub(super) fn pairs<V: std::fmt::Display>(pairs: impl IntoIterator<Item = (impl AsRef<str>, V)>) -> String {
+pub(super) fn pairs<V: Display>(pairs: impl IntoIterator<Item = (impl AsRef<str>, V)>) -> String {
     let mut text = String::new();
     for (key, value) in pairs {
         let space = if text.is_empty() { "" } else { " " };

@@ -1,75 +1,203 @@
 //! `cluster-host services`
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use clap::Args;
-use cluster_core::Member;
+use cluster_client::{Client, Endpoints, Error as ClientError, Members, ServiceQuery};
+use cluster_sdk::Check;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Cell, Colour, Table, few, plain},
+    output::{Cell, Colour, Table, count, few, pairs, plain},
     print_error,
 };
 use crate::{controller::ISOLATED_HELP, status::by_service};
 
-/// List the services, with the number of their instances that are up
+const STALE: &str = "stale: these are the last known endpoints, and the daemon can't confirm that they work";
+
+/// List the services, or the endpoints that a proxy receives for one of them
 #[derive(Debug, Args)]
 #[command(after_help = "\
 An instance is a member with `service` in its [node], or with the attribute `service`.
+Endpoints are the instances that DNS and the API hand out. Normally those are the ones that are up,
+but during a network fault the daemon keeps serving the last known ones, and calls them stale.
+With NAME, the exit code is 1 if there are no endpoints, or if the daemon doesn't know them.
 
 Examples:
   cluster-host services
-  cluster-host members --attribute service=web    # the instances of one service")]
+  cluster-host services db --tag primary
+  cluster-host members --service web    # every instance, with the reason why it isn't up")]
 pub(super) struct ServicesArgs {
-    /// Print one JSON object: {complete, isolated, services}
+    /// Service whose endpoints are shown
+    name: Option<String>,
+    /// Only endpoints with this tag or role
+    #[arg(long, requires = "name")]
+    tag: Option<String>,
+    /// Print one JSON object: {complete, isolated, services}, or with NAME {stale, isolated, endpoints}
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     api: ApiArgs,
 }
 
-#[derive(Serialize)]
-struct Service<'a> {
-    name: &'a str,
-    up: Vec<&'a str>,
-    not_up: Vec<&'a str>,
+/// A service's instances, and what proxies receive for it.
+#[derive(Debug, Serialize)]
+pub(super) struct Service {
+    name: String,
+    up: Vec<String>,
+    not_up: Vec<String>,
+    /// Addresses of the endpoints. `None` while the daemon doesn't know them.
+    endpoints: Option<Vec<String>>,
+    stale: bool,
 }
 
 pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let members = args.api.client()?.members().await?;
-    let groups = by_service(&members.members);
-    let services = Vec::from_iter(groups.iter().map(|(name, instances)| Service::new(name, instances)));
+    let client = args.api.client()?;
+    let members = client.members().await?;
     if members.isolated {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
+
+    if let Some(name) = &args.name {
+        let mut query = ServiceQuery::from(name.as_str());
+        query.tag = args.tag;
+        return show_endpoints(out, &client, query, args.json).await;
+    }
+
+    let services = Service::read_all(&client, &members).await?;
     if args.json {
-        let (complete, isolated) = (members.complete, members.isolated);
-        writeln!(out, "{}", json!({ "complete": complete, "isolated": isolated, "services": services }))?;
+        let list =
+            json!({ "complete": members.complete, "isolated": members.isolated, "services": services });
+        writeln!(out, "{list}")?;
     } else if services.is_empty() {
         writeln!(out, "no member has a service; set `service` in [node]")?;
     } else {
-        let mut table = Table::new(["SERVICE", "STATE", "UP", "NOT UP"]);
-        for Service { name, up, not_up } in &services {
-            let state = match (up.len(), not_up.len()) {
-                (0, _) => "down",
-                (_, 0) => "up",
-                _ => "degraded",
-            };
-            let count = format!("{} of {}", up.len(), up.len() + not_up.len());
-            table.row([plain(name).into(), Cell::word(state), count.into(), plain(&few(not_up)).into()]);
-        }
-        table.print(out, Colour::of_stdout())?;
+        print_table(out, &services)?;
     }
-    out.flush()?;
     Ok(Exit::Success)
 }
 
-impl<'a> Service<'a> {
-    fn new(name: &'a str, instances: &[&'a Member]) -> Self {
-        let names =
-            |is_up| instances.iter().filter(|it| it.is_up() == is_up).map(|it| it.name.as_str()).collect();
-        Self { name, up: names(true), not_up: names(false) }
+async fn show_endpoints(
+    out: &mut dyn Write,
+    client: &Client,
+    query: ServiceQuery,
+    as_json: bool,
+) -> Result<Exit, CommandError> {
+    let selected = match client.endpoints(query).await {
+        Err(error) if is_unknown(&error) => {
+            print_error(&error);
+            return Ok(Exit::Negative);
+        }
+        result => result?,
+    };
+
+    if as_json {
+        writeln!(out, "{}", json!(selected))?;
+    } else {
+        print_endpoints(out, &selected)?;
+    }
+    Ok(if selected.endpoints.is_empty() { Exit::Negative } else { Exit::Success })
+}
+
+/// Whether the daemon can't tell yet who the endpoints are. DNS answers SERVFAIL then, and proxies keep their servers.
+fn is_unknown(error: &ClientError) -> bool {
+    error.status() == Some(503)
+}
+
+fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> {
+    if selected.endpoints.is_empty() {
+        return writeln!(out, "no endpoints; 'cluster-host services' lists the services and their instances");
+    }
+
+    let mut table = Table::new(["ENDPOINT", "NODE", "ATTRIBUTES"]);
+    for endpoint in &selected.endpoints {
+        let attributes = pairs(endpoint.attributes.iter());
+        table.row([&endpoint.address, endpoint.node.as_str(), &attributes].map(|text| plain(text).into()));
+    }
+    table.print(out, Colour::of_stdout())?;
+
+    if selected.stale {
+        writeln!(out, "\n{STALE}")?;
+    }
+    if selected.incomplete {
+        writeln!(out, "\nincomplete: there may be more, because a source or the seeds haven't answered")?;
+    }
+    Ok(())
+}
+
+pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Result<()> {
+    let mut table = Table::new(["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"]);
+    for service in services {
+        let up = service.up.len();
+        let state = match (up, service.not_up.len()) {
+            (0, _) => "down",
+            (_, 0) => "up",
+            _ => "degraded",
+        };
+        let endpoints = match &service.endpoints {
+            None => "unknown".to_owned(),
+            Some(endpoints) if service.stale => format!("{} stale", endpoints.len()),
+            Some(endpoints) => endpoints.len().to_string(),
+        };
+
+        table.row([
+            plain(&service.name).into(),
+            Cell::word(state),
+            format!("{up} of {}", up + service.not_up.len()).into(),
+            endpoints.into(),
+            plain(&few(&service.not_up)).into(),
+        ]);
+    }
+    table.print(out, Colour::of_stdout())
+}
+
+impl Service {
+    /// Groups the members by service, and asks the daemon for each service's endpoints.
+    pub(super) async fn read_all(client: &Client, members: &Members) -> Result<Vec<Self>, ClientError> {
+        let mut services = Vec::new();
+        for (name, instances) in by_service(&members.members) {
+            let mut service =
+                Self { name, up: Vec::new(), not_up: Vec::new(), endpoints: None, stale: false };
+            for instance in instances {
+                let names = if instance.is_up() { &mut service.up } else { &mut service.not_up };
+                names.push(instance.name.to_string());
+            }
+
+            match client.endpoints(service.name.as_str()).await {
+                Ok(selected) => {
+                    service.stale = selected.stale;
+                    service.endpoints = Some(selected.endpoints.into_iter().map(|it| it.address).collect());
+                }
+                // The daemon answered, but not with a list. One such service mustn't hide the others.
+                Err(error) if error.status().is_some() => {}
+                Err(error) => return Err(error),
+            }
+            services.push(service);
+        }
+        Ok(services)
+    }
+
+    /// Returns what is wrong with the service as a whole, if anything is.
+    pub(super) fn check(&self) -> Option<Check> {
+        let name = &self.name;
+        let fix = format!("'cluster-host members --service {name}' shows the state of each instance");
+        let served = match &self.endpoints {
+            None => "an error, and keep the servers that they have".to_owned(),
+            Some(endpoints) => count(endpoints.len(), if self.stale { "stale endpoint" } else { "endpoint" }),
+        };
+
+        if self.up.is_empty() {
+            Some(Check::fail(
+                "service",
+                format!("no instance of {name} is up; proxies receive {served}"),
+                fix,
+            ))
+        } else if self.stale || self.endpoints.is_none() {
+            Some(Check::warn("service", format!("for {name}, proxies receive {served}"), fix))
+        } else {
+            None
+        }
     }
 }

@@ -291,13 +291,16 @@ fn hooks_are_a_table_with_the_current_errors() {
 
 #[test]
 fn help_of_each_command_has_an_example() {
-    let mut command = Cli::command();
+    let mut command = command();
     command.clone().debug_assert();
     for subcommand in command.get_subcommands_mut() {
         let name = subcommand.get_name().to_owned();
         let help = subcommand.render_long_help().to_string();
         assert!(help.contains("Example"), "{name}: {help}");
         assert!(subcommand.get_about().is_some(), "{name}");
+
+        let grouped = help::GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+        assert_eq!(grouped.filter(|it| *it == name).count(), 1, "{name} must be in one group of --help");
     }
     expect![[r#"
         Finds the nodes of a cluster, connects them, and reports which nodes join and leave
@@ -344,7 +347,7 @@ fn help_of_each_command_has_an_example() {
           2  the command cannot run: wrong usage, or 'run' or 'reload' with an invalid configuration
           3  the daemon cannot be reached
     "#]]
-    .assert_eq(&Cli::command().render_help().to_string());
+    .assert_eq(&super::command().render_help().to_string());
 }
 
 fn parse(line: &str) -> Result<CliCommand, clap::Error> {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::clock;
 
-/// Show the health and the counters of each topology
+/// Show each topology's health and counters
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  cluster-host topologies\n  cluster-host topologies --json")]
 pub(super) struct TopologiesArgs {

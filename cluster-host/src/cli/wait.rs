@@ -27,14 +27,14 @@ const NAMED_MAX: usize = 10;
 /// Wait until a number of members are up
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The local node counts too. A saved member counts when it has answered since the restart of the daemon.
+The local node counts too. After the daemon restarts, a saved member only counts once it has answered.
 With --state, other states count instead of up. With --peers, health doesn't matter.
 The command also waits for the daemon to start. If time runs out, it prints
 which members are missing and why, and the exit code is 1, or 3 if the daemon could not be reached.
 
 Examples:
   cluster-host wait --members 3
-  cluster-host wait --members 3 --peers --attribute service=db
+  cluster-host wait --members 3 --peers --service db
   cluster-host wait --members 2 --topology office --timeout 5m --json")]
 pub(super) struct WaitArgs {
     /// Number of members
@@ -45,7 +45,7 @@ pub(super) struct WaitArgs {
     /// Count every member whose daemon answers, even if it fails its health check
     #[arg(long, conflicts_with = "state")]
     peers: bool,
-    /// Longest time to wait, such as 90s or 5m
+    /// How long to wait, such as 90s or 5m
     #[arg(long, value_name = "TIME", default_value = "60s")]
     timeout: ConfigDuration,
     /// Print one JSON object: {reached, wanted, up, missing, topologies}
@@ -262,9 +262,7 @@ impl MembershipTracker {
 /// Returns whether a member is up, or its state and the reason. A member with an unknown connection is not
 /// up: its connector has just started.
 fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, Option<String>)> {
-    if let Some((key, value)) =
-        filter.attributes.iter().find(|(key, value)| member.attributes.get(key) != Some(value))
-    {
+    if let Some((key, value)) = filter.missing_attribute(member) {
         return Err((format!("without {key}={value}"), None));
     }
     let is_up = member.state == MemberState::Up;

@@ -41,6 +41,8 @@ use futures_util::future::Either;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
+#[cfg(test)]
+pub(crate) use self::diff::RESTART_KEYS;
 pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
 use self::{
     check::{Checker, RoleChecker, RoleEvent, passes_last_check},
@@ -53,7 +55,6 @@ use self::{
 pub(crate) use self::{
     context::Context,
     desired::DesiredState,
-    diff::RESTART_KEYS,
     failure_detector::FailureDetector,
     instance::STOP_MAX,
     local_node::{LocalNodeTracker, incarnation_at},

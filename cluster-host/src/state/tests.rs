@@ -93,6 +93,7 @@ fn event(revision: u64) -> Event {
         let topology = Some("t".parse().unwrap());
         let kind = EventKind::TopologyChanged;
         return Event {
+            changed: Vec::new(),
             revision,
             kind,
             node: None,
@@ -106,6 +107,7 @@ fn event(revision: u64) -> Event {
     }
     let kind = if is_gone { EventKind::NodeLeft } else { EventKind::NodeUpdated };
     Event {
+        changed: Vec::new(),
         revision,
         kind,
         node: Some(node),

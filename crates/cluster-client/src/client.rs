@@ -12,8 +12,8 @@ use crate::{
     follower::Follower,
     http::{HttpClient, Response},
     json::{
-        Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, RestartRisk, SecretHolder, Topologies,
-        UpdatedNode,
+        Daemon, Forgotten, Hooks, Members, NodeUpdate, Plugins, Reload, RestartRisk, SecretHolder,
+        Topologies, UpdatedNode,
     },
     update::Message,
     url::encode,
@@ -184,6 +184,14 @@ impl Client {
     /// See [`ErrorKind`].
     pub async fn hooks(&self) -> Result<Hooks, Error> {
         self.get("/v1/hooks").await?.json()
+    }
+
+    /// Returns the daemon's plugins, including the files that it has rejected.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn plugins(&self) -> Result<Plugins, Error> {
+        self.get("/v1/plugins").await?.json()
     }
 
     /// Returns the version and the files of the daemon.

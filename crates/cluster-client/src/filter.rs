@@ -1,6 +1,6 @@
 //! Selection of members by state, topology and attributes.
 
-use cluster_core::{Member, MemberState, TopologyName};
+use cluster_core::{Member, MemberState, SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::url::encode;
 
@@ -73,7 +73,16 @@ impl MemberFilter {
         };
         (self.states.is_empty() || self.states.contains(&member.state))
             && self.topologies.iter().all(is_in)
-            && self.attributes.iter().all(|(key, value)| member.attributes.get(key) == Some(value))
+            && self.missing_attribute(member).is_none()
+    }
+
+    /// Returns the first required key and value that a member lacks. As in DNS, a service's name may have any case.
+    #[must_use]
+    pub fn missing_attribute(&self, member: &Member) -> Option<&(String, String)> {
+        self.attributes.iter().find(|(key, wanted)| match member.attributes.get(key) {
+            Some(service) if key == SERVICE_ATTRIBUTE => !service.eq_ignore_ascii_case(wanted),
+            value => value != Some(wanted),
+        })
     }
 
     /// Returns the query of `GET /v1/members`, without the `?`.

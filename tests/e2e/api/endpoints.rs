@@ -11,7 +11,7 @@ use test_support::{DEADLINE, write_file};
 use crate::harness::{
     clients::metric,
     dns::ask,
-    host::{BASIC, EPMD, Host, Launch, Plugins, private_directory},
+    host::{BASIC, EPMD, Host, Launch, Plugins, outcome, private_directory},
     lab::{self, Lab},
     recipe,
 };
@@ -109,6 +109,13 @@ fn a_watcher_that_restarts_without_a_network_serves_its_saved_endpoints() {
             (watcher.members()["isolated"] == true).then_some(())
         });
         assert_eq!((&watcher.get("/v1/endpoints/web")["stale"], stale(&watcher)), (&Value::Bool(true), 1));
+        let status = outcome(&watcher.cli("status")).1;
+        assert!(
+            status.contains("0 of 2  2 stale") && status.contains("proxies receive 2 stale endpoints"),
+            "{status}"
+        );
+        let listed = outcome(&watcher.cli("services web")).1;
+        assert!(listed.contains("10.77.0.2:21") && listed.contains("\nstale: "), "{listed}");
         watcher.terminate();
         watcher.restart();
         watcher.wait("the probes", |view| {

@@ -3,3 +3,4 @@
 mod discover;
 mod doctor;
 mod exit_codes;
+mod status;

@@ -18,7 +18,7 @@ fn instances_find_each_other_before_any_of_them_is_healthy() {
             daemon.wait_for(&format!("{name} to be {expected}"), || (ask() == expected).then_some(()));
         };
 
-        let waited = outcome(&daemon.cli("wait --members 3 --peers --attribute service=db"));
+        let waited = outcome(&daemon.cli("wait --members 3 --peers --service db"));
         assert_eq!((waited.0, waited.1.as_str()), (Some(0), "3 members are answering\n"));
         wait_dns("db.peers", "10.77.0.1 10.77.0.2 10.77.0.3");
         wait_dns("db.service", "NXDomain");

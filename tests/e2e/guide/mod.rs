@@ -26,7 +26,6 @@ mod libcluster;
 mod links;
 mod page;
 mod promises;
-mod reference;
 mod run;
 
 use std::{fs, path::PathBuf, sync::Mutex, thread};

@@ -16,6 +16,8 @@ const RETRY_FIRST_MS = 500, RETRY_MAX_MS = 10_000;
 /** Interval of requests for data that no event contains. */
 const REFRESH_MS = 5_000;
 const COALESCE_MS = 200;
+/** Shortest pause between two rounds of requests for the endpoints. */
+const ENDPOINTS_MS = 1_000;
 /** Longest time to process events before a frame can be drawn. */
 const SLICE_MS = 8;
 const ROW_PX = 33;
@@ -131,8 +133,9 @@ function apply(event) {
 		const before = members.get(event.node);
 		if (event.member) members.set(event.node, event.member);
 		else members.delete(event.node);
-		if (!before || !event.member || topologiesOf(before) !== topologiesOf(event.member)) dirty.structure = true;
+		if (!before || !event.member || `${sectionsOf(before)}` !== `${sectionsOf(event.member)}`) dirty.structure = true;
 		dirty.names.add(event.node);
+		if (event.type === 'node_discovered' || event.type === 'node_left') refreshTopologies();
 		if (event.node === selected) refreshExplanation();
 	} else if (event.topology) {
 		const topology = topologies.find(({ name }) => name === event.topology);
@@ -140,16 +143,22 @@ function apply(event) {
 		refreshTopologies();
 	}
 	addEvent(event);
+	refreshEndpoints();
 	dirty.summary = true;
 	draw();
 }
 
-/** Names of the topologies that contain a member. */
-const topologiesOf = (member) => member.topologies.map(({ name }) => name).join(' ');
+const serviceOf = (member) => member.attributes.service?.toLowerCase();
+
+/** Keys of the sections that show a member: its service if it has one, and otherwise each of its topologies. */
+function sectionsOf(member) {
+	if (serviceOf(member)) return [SERVICE + serviceOf(member)];
+	return member.topologies.length ? member.topologies.map(({ name }) => name) : [NO_TOPOLOGY];
+}
 
 /** Returns the part of an event that the list shows. */
-const entryOf = ({ type, at, node, member, members: all, topology, status, reason }) =>
-	({ type, at, node, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: all ? count(all.length, 'member') : '' });
+const entryOf = ({ type, at, node, member, members: all, topology, status, reason, changed }) =>
+	({ type, at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: all ? count(all.length, 'member') : '' });
 
 /** Adds the events from before the first resync to the list. They change no member. */
 async function loadHistory(first) {
@@ -236,22 +245,72 @@ function renderSummary() {
 	renderFacts(self);
 }
 
+/** Number of instances of each service. */
+const services = new Map();
+/** The last response of `v1/endpoints` for each listed service. It is undefined if the daemon doesn't know the endpoints. */
+const endpoints = new Map();
+/** Rows of the services panel. They are reused, so that an open list stays open. */
+const serviceRows = new Map();
+
+const stateOf = ({ up, all }) => up === all ? 'up' : up ? 'degraded' : 'down';
+
 /** Lists the services, those with the smallest share of working instances first. Returns the names of those without one. */
 function renderServices() {
-	const services = new Map();
-	for (const { attributes, state } of members.values()) {
-		const name = attributes.service?.toLowerCase();
-		if (name === undefined) continue;
+	services.clear();
+	for (const member of members.values()) {
+		const name = serviceOf(member);
+		if (!name) continue;
 		if (!services.has(name)) services.set(name, { name, up: 0, all: 0 });
 		services.get(name).all += 1;
-		if (state === 'up') services.get(name).up += 1;
+		if (member.state === 'up') services.get(name).up += 1;
 	}
+	for (const section of sections.values()) if (section.isService) renderSectionHead(section);
+
 	const list = [...services.values()].sort((a, b) => a.up / a.all - b.up / b.all || collator.compare(a.name, b.name));
+	const listed = list.slice(0, LIST_MAX);
+	for (const [name, row] of serviceRows) {
+		if (listed.includes(services.get(name))) continue;
+		row.element.remove();
+		serviceRows.delete(name);
+		endpoints.delete(name);
+	}
+	const box = id('services');
+	listed.forEach((service, index) => {
+		const { element } = fillServiceRow(service);
+		if (box.children[index] !== element) box.insertBefore(element, box.children[index] ?? null);
+	});
 	id('services-panel').hidden = !list.length;
 	setText(id('services-count'), num(list.length));
-	id('services').replaceChildren(...list.slice(0, LIST_MAX).map(({ name, up, all }) => make('li', 0,
-		make('i.mark', { 'data-state': up === all ? 'up' : up ? 'degraded' : 'down' }), ' ', make('b', 0, name), ` ${num(up)} of ${num(all)} up`)));
 	return list.filter(({ up }) => !up).map(({ name }) => name);
+}
+
+function fillServiceRow(service) {
+	const { name, up, all } = service;
+	if (!serviceRows.has(name)) {
+		const row = { mark: make('i.mark'), instances: make('span'), served: make('summary'), addresses: make('pre') };
+		row.element = make('li', 0, row.mark, ' ', make('b', 0, name), row.instances, make('details', 0, row.served, row.addresses));
+		serviceRows.set(name, row);
+	}
+	const row = serviceRows.get(name);
+	const selected = endpoints.get(name);
+	const unknown = endpoints.has(name) ? 'Endpoints unknown, so proxies keep theirs' : 'Loading the endpoints …';
+	setAttribute(row.mark, 'data-state', stateOf(service));
+	setText(row.instances, ` ${num(up)} of ${num(all)} up`);
+	setText(row.served, selected ? `Proxies receive ${count(selected.endpoints.length, selected.stale ? 'stale endpoint' : 'endpoint')}` : unknown);
+	setText(row.addresses, few(selected?.endpoints.map(({ address }) => address) ?? [], LIST_MAX).replaceAll(', ', '\n'));
+	return row;
+}
+
+let endpointsTimer = 0;
+/** Endpoints also change without an event, such as when stale ones expire, so the daemon has to be asked. */
+function refreshEndpoints() {
+	endpointsTimer ||= setTimeout(async () => {
+		for (const name of [...serviceRows.keys()]) endpoints.set(name, await request(`v1/endpoints/${encodeURIComponent(name)}`));
+		endpointsTimer = 0;
+		if (!serviceRows.size) return;
+		dirty.summary = true;
+		draw();
+	}, endpoints.size ? ENDPOINTS_MS : COALESCE_MS);
 }
 
 function summaryOf(notUp, lostServices) {
@@ -292,20 +351,22 @@ function renderFacts(self) {
 
 // Map
 
-/** Sections of the map by the name of the topology. */
+/** Sections of the map, by the name of a topology, or by `SERVICE` and the name of a service. */
 const sections = new Map();
 /** Section of members that no topology reports, such as the local node. */
 const NO_TOPOLOGY = '';
+/** A topology's name can't begin like this, and it sorts first. */
+const SERVICE = ' ';
 
 function renderMap() {
 	const map = id('map');
-	const groups = new Map(topologies.map(({ name }) => [name, []]));
+	const groups = new Map();
 	const totals = new Map();
 	let matches = 0;
 	for (const member of members.values()) {
 		const is = isShown(member);
 		if (is) matches += 1;
-		for (const name of member.topologies.length ? member.topologies.map((topology) => topology.name) : [NO_TOPOLOGY]) {
+		for (const name of sectionsOf(member)) {
 			if (!groups.has(name)) groups.set(name, []);
 			totals.set(name, (totals.get(name) ?? 0) + 1);
 			if (is) groups.get(name).push(member);
@@ -313,7 +374,7 @@ function renderMap() {
 	}
 	const empty = id('empty');
 	empty.hidden = matches > 0;
-	setText(empty, cursor === undefined ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. See the topologies for the reason.');
+	setText(empty, cursor === undefined ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
 	let place = null;
 	for (const name of [...groups.keys()].sort(collator.compare).reverse()) {
 		const section = sections.get(name) ?? addSection(name);
@@ -330,15 +391,16 @@ function renderMap() {
 	keepOneTabStop();
 }
 
-function addSection(name) {
+function addSection(key) {
+	const name = key.trimStart();
 	const health = healthMark();
 	const what = make('span.what');
 	const title = make('h3', 0, name || 'Without a topology');
 	const tiles = make('div.tiles', { role: 'listbox', 'aria-label': name ? `Members of ${name}` : 'Members without a topology', 'aria-orientation': 'horizontal' });
 	const more = make('p.more', { hidden: '' });
 	const element = make('section.topology', { 'aria-label': name || 'Without a topology' }, make('header', 0, title, health, what), tiles, more);
-	const section = { name, element, title, health, what, box: tiles, more, tiles: new Map(), total: 0 };
-	sections.set(name, section);
+	const section = { name, isService: key.startsWith(SERVICE), element, title, health, what, box: tiles, more, tiles: new Map(), total: 0 };
+	sections.set(key, section);
 	return section;
 }
 
@@ -383,14 +445,19 @@ function showHealth(element, health = '') {
 }
 
 function renderSectionHead(section) {
+	if (section.isService) {
+		const service = services.get(section.name);
+		if (!service) return;
+		showHealth(section.health, stateOf(service));
+		setText(section.what, `${num(service.up)} of ${count(service.all, 'instance')} up`);
+		return;
+	}
 	if (section.name === NO_TOPOLOGY) setText(section.title, section.isSelf ? 'This node' : 'Without a topology');
 	const topology = topologies.find(({ name }) => name === section.name);
 	showHealth(section.health, topology?.health);
 	const ways = topology ? `${waysOf(topology)} · ` : '';
 	const number = section.shown === section.total ? count(section.total, 'member') : `${num(section.shown)} of ${count(section.total, 'member')}`;
 	setText(section.what, ways + number);
-	const card = cards.get(section.name);
-	if (card) setText(card.members, count(section.total, 'member'));
 }
 
 const waysOf = ({ strategy, connector }) => `${strategy} → ${connector === 'none' ? 'no connector' : connector}`;
@@ -413,7 +480,7 @@ function addTile(section, member) {
 
 /** Updates a tile, and returns the length of its name. */
 function fillTile(section, tile, member) {
-	const topology = member.topologies.find(({ name }) => name === section.name);
+	const topology = member.topologies.find(({ name, connection }) => section.isService ? connection !== 'none' : name === section.name);
 	const connection = topology?.connection ?? 'none';
 	const [form, name, meta, why] = tile.children;
 	const isCard = section.box.dataset.size === 'cards';
@@ -448,8 +515,8 @@ function renderTiles() {
 	for (const name of dirty.names) {
 		const member = members.get(name);
 		if (!member) continue;
-		for (const { name: topology } of member.topologies.length ? member.topologies : [{ name: NO_TOPOLOGY }]) {
-			const section = sections.get(topology);
+		for (const key of sectionsOf(member)) {
+			const section = sections.get(key);
 			const tile = section?.tiles.get(name);
 			if (!tile) {
 				// The member has no tile, because there are too many. If it is not up, it replaces another one.
@@ -670,9 +737,9 @@ function renderEvents() {
 	dirty.rebuildEvents = false;
 }
 
-function eventRow({ type, at, node, state, topology, reason, names }) {
+function eventRow({ type, at, node, changed, state, topology, reason, names }) {
 	const about = node ? make('button.node-name', { 'data-name': node }, node) : names || topology || '';
-	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', reason].filter(Boolean).join(' · ');
+	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', changed && `changed: ${changed.join(', ')}`, reason].filter(Boolean).join(' · ');
 	return make('li', { 'data-kind': type },
 		make('time', { datetime: at, title: moment(at) }, clockOrDay(at)),
 		make('span', 0, make('span.kind', 0, type), ' ', about),
@@ -732,6 +799,7 @@ function fillCard(part, topology) {
 	setAttribute(part.element, 'data-healthy', HEALTHY.includes(topology.health) ? 'yes' : 'no');
 	showHealth(part.health, topology.health);
 	setText(part.ways, `${waysOf(topology)}${topology.plugin ? ` · ${fileName(topology.plugin)}` : ''}`);
+	setText(part.members, count(topology.members, 'member'));
 	part.numbers.replaceChildren(
 		part.members,
 		make('span', 0, `${topology.health} `, ticking(topology.since, 'for')),
@@ -775,13 +843,15 @@ async function refreshPlugins() {
 	const list = response?.plugins;
 	id('plugins-panel').hidden = !Array.isArray(list);
 	if (!Array.isArray(list)) return;
-	setText(id('plugins-count'), num(list.length));
+	const rejections = list.filter(({ rejected }) => rejected).length;
+	setText(id('plugins-count'), num(list.length) + (rejections ? `, ${num(rejections)} rejected` : ''));
+	if (rejections) id('plugins-panel').open = true;
 	id('plugins').replaceChildren(...list.slice(0, LIST_MAX).map((plugin) => {
 		const { file, rejected } = plugin;
 		const use = plugin.used_by?.length ? `used by ${few(plugin.used_by, 8)}` : '';
 		const offers = [...plugin.strategies ?? [], ...plugin.connectors ?? []].join(', ');
 		return make('li', 0, make('b', 0, plugin.plugin ?? fileName(file)), ` ${plugin.version ?? ''} · ${file ? fileName(file) : 'built in'}`,
-			make('div.note', 0, [offers, plugin.trust, use].filter(Boolean).join(' · ')),
+			make('div.note', 0, [offers, plugin.trust === 'pinned' && 'pinned', use].filter(Boolean).join(' · ')),
 			rejected && make('div.rejected', 0, `rejected: ${rejected.reason}`));
 	}));
 }
@@ -832,15 +902,15 @@ const LIVENESS = {
 	alive: 'Its daemon answers.',
 	unanswered: 'Its daemon has not answered. "cluster-host doctor" finds the cause.',
 	unreachable: 'Its machine does not answer.',
-	stopped: 'Its machine runs, and its daemon has ended.',
-	frozen: 'Its machine runs, and the node or its daemon does not answer.',
+	stopped: 'Its machine is running, but its daemon has stopped.',
+	frozen: 'Its machine is running, but the node or its daemon does not answer.',
 };
 
 function failureDetector({ failure_detector: result, failure_detector_address: address, answers_only_by_tcp: isOnlyTcp, daemon_version: version, disconnect, damped_until: dampedUntil }) {
 	if (!result) return [];
 	return [make('h3', 0, 'Failure detector'), make('div.fact-box', 0, make('h4', 0, result), pairs([
 		['meaning', LIVENESS[result]], ['address', address], ['version', version],
-		['warning', isOnlyTcp ? 'It answers only by TCP. Allow the port for UDP.' : ''],
+		['warning', isOnlyTcp ? 'It answers only over TCP. Open its port for UDP too.' : ''],
 		['connection', disconnect],
 		['up again', dampedUntil && ticking(dampedUntil, 'in')]]))];
 }
@@ -1122,6 +1192,7 @@ setInterval(() => isLive && !document.hidden && refreshPlugins(), 60_000);
 setInterval(() => {
 	if (document.hidden || !isLive) return;
 	refreshTopologies();
+	refreshEndpoints();
 	if (selected !== undefined) refreshExplanation();
 }, REFRESH_MS);
 

@@ -50,7 +50,7 @@ fn sends_a_file_again_only_if_its_content_has_changed() {
 fn the_page_is_small_and_loads_nothing_from_other_servers() {
     let all = [DOCUMENT, STYLE, SCRIPT].map(|file| str::from_utf8(file.content).unwrap());
     let bytes: usize = all.iter().map(|text| text.len()).sum();
-    assert!(bytes < 72 * 1024, "{bytes} bytes");
+    assert!(bytes < 76 * 1024, "{bytes} bytes");
     for text in all {
         // This is the name of an XML namespace. The browser does not load it.
         let text = text.replace("http://www.w3.org/2000/svg", "");

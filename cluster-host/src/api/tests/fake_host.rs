@@ -88,6 +88,7 @@ pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>)
 
 pub(crate) fn event(revision: u64, kind: EventKind, member: Option<Member>) -> Event {
     Event {
+        changed: Vec::new(),
         revision,
         kind,
         node: member.as_ref().map(|member| member.name.clone()),

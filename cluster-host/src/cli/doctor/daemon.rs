@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_client::{Client, Error as ClientError, Members, Reload, RestartRisk, SecretHolder, Topology};
+use cluster_client::{Client, Error as ClientError, Members, Reload, SecretHolder};
 use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Health, MAINTENANCE_ATTRIBUTE, Member, MemberState,
-    NodeName, Obstacle, Reason, ReasonCode, TopologyName,
+    ConnectionDetails, ConnectionState, Explanation, Member, MemberState, NodeName, Reason, TopologyName,
 };
 use cluster_sdk::Check;
 
@@ -15,7 +14,11 @@ use super::{
     report::{Phase, Report, Subject},
 };
 use crate::{
-    cli::output::few,
+    cli::{
+        output::few,
+        overview::{Overview, check_health},
+        services::Service,
+    },
     config::{FailureDetectorConfig, LoadedConfig},
     net::{host_and_port, neighbor_table_warning},
 };
@@ -41,15 +44,11 @@ pub(super) enum Daemon {
 #[derive(Debug)]
 pub(super) struct DaemonState {
     address: String,
-    members: Members,
-    topologies: BTreeMap<TopologyName, Topology>,
+    overview: Overview,
     /// Details of members, first of those that are not up.
     explanations: BTreeMap<NodeName, Explanation>,
-    /// `None` without `disconnect_after`.
-    obstacles: Option<Vec<Obstacle>>,
     /// Result of a dry run of a reload.
     reload: Result<Reload, ClientError>,
-    restart_risks: Vec<RestartRisk>,
     secrets: Vec<SecretHolder>,
 }
 
@@ -80,12 +79,12 @@ impl Daemon {
 
     /// Returns the incarnation of the local node.
     pub(super) fn incarnation(&self) -> Option<u64> {
-        self.state()?.local_node()?.incarnation
+        self.state()?.overview.local_node()?.incarnation
     }
 
     /// Returns the members that a topology reports, without the local node.
     pub(super) fn members_of(&self, topology: &str) -> impl Iterator<Item = &Arc<Member>> {
-        let members = self.state().into_iter().flat_map(|state| &state.members.members);
+        let members = self.state().into_iter().flat_map(|state| &state.overview.members.members);
         members.filter(move |member| {
             !member.is_self && member.topologies.iter().any(|reported| reported.name.as_str() == topology)
         })
@@ -139,22 +138,24 @@ impl Daemon {
 
     /// Adds the checks that need no configuration file. The daemon of the package for Elixir has none.
     pub(super) fn check_without_config(&self, report: &mut Report) {
-        let mut add = |check| report.add(Phase::Daemon, &Subject::default(), check);
         if let Self::Unreachable(reason) = self {
-            add(Check::fail("daemon", reason.message(), "set --api to the address of a running daemon"));
+            let check =
+                Check::fail("daemon", reason.message(), "set --api to the address of a running daemon");
+            report.add(Phase::Daemon, &Subject::default(), check);
         }
         let Some(state) = self.state() else { return };
-        add(Check::pass("daemon", format!("it responds at {}", state.address)));
-        add(state.check_local_node());
-        for check in state.check_disconnect().into_iter().chain(state.check_secrets()) {
-            add(check);
-        }
-        for (name, topology) in &state.topologies {
-            report.add(Phase::Daemon, &Subject::topology(name.as_str()), check_health(topology));
-        }
+
+        let responds = Check::pass("daemon", format!("it responds at {}", state.address));
+        report.add(Phase::Daemon, &Subject::default(), responds);
+        state.check_overview(|_| true, report);
+
         for node in state.explanations.keys() {
             if let Some(check) = self.check_connection(node) {
-                report.add(Phase::Daemon, &Subject { topology: None, node: Some(node.to_string()) }, check);
+                report.add(
+                    Phase::Topologies,
+                    &Subject { topology: None, node: Some(node.to_string()) },
+                    check,
+                );
             }
         }
     }
@@ -185,22 +186,11 @@ impl Daemon {
             }
             Self::Running(state) => {
                 add(state.check_config(loaded));
-                add(state.check_local_node());
-                for risk in &state.restart_risks {
-                    add(Check::fail("restart", &risk.reason, &risk.help));
-                }
-                for check in state.check_disconnect().into_iter().chain(state.check_secrets()) {
-                    add(check);
-                }
+                state.check_overview(|name| topologies.contains(name), report);
+
                 if let Some(config) = &loaded.config.failure_detector {
                     for check in state.check_failure_detector(config, &loaded.config.cluster).await {
-                        add(check);
-                    }
-                }
-                for name in topologies {
-                    if let Some(topology) = state.topologies.get(name) {
-                        let subject = Subject::topology(name.as_str());
-                        report.add(Phase::Daemon, &subject, check_health(topology));
+                        report.add(Phase::Daemon, &subject, check);
                     }
                 }
             }
@@ -210,7 +200,6 @@ impl Daemon {
 
 impl DaemonState {
     async fn read(client: &Client, members: Members) -> Result<Self, ClientError> {
-        let topologies = client.topologies().await?;
         let mut explanations = BTreeMap::new();
         let mut others: Vec<_> = members.members.iter().filter(|member| !member.is_self).collect();
         others.sort_by_key(|member| member.is_up());
@@ -220,27 +209,33 @@ impl DaemonState {
                 explanations.insert(member.name.clone(), explanation);
             }
         }
-        let obstacles = match members.members.iter().find(|member| member.is_self) {
-            Some(local) => client.explain(&local.name).await?.disconnect_obstacles,
-            None => None,
-        };
-        let reload = client.reload_dry_run().await;
-        let topologies = topologies.topologies.into_iter();
+
         Ok(Self {
             address: client.address().to_string(),
-            members,
-            topologies: topologies.map(|topology| (topology.name.clone(), topology)).collect(),
+            overview: Overview::read(client, members).await?,
             explanations,
-            obstacles,
-            reload,
-            // During an upgrade, the running daemon may be too old for these.
-            restart_risks: client.restart_risks().await.unwrap_or_default(),
-            secrets: client.secrets().await.unwrap_or_default(),
+            reload: client.reload_dry_run().await,
+            secrets: client.secrets().await?,
         })
     }
 
-    fn local_node(&self) -> Option<&Arc<Member>> {
-        self.members.members.iter().find(|member| member.is_self)
+    /// Adds what the daemon itself reports, and the health of the selected topologies.
+    fn check_overview(&self, is_selected: impl Fn(&TopologyName) -> bool, report: &mut Report) {
+        for check in self.overview.check_daemon().into_iter().chain(self.check_secrets()) {
+            report.add(Phase::Daemon, &Subject::default(), check);
+        }
+        for topology in &self.overview.topologies {
+            if is_selected(&topology.name) {
+                report.add(
+                    Phase::Topologies,
+                    &Subject::topology(topology.name.as_str()),
+                    check_health(topology),
+                );
+            }
+        }
+        for check in self.overview.services.iter().filter_map(Service::check) {
+            report.add(Phase::Services, &Subject::default(), check);
+        }
     }
 
     /// Checks that the daemon runs the current configuration.
@@ -270,7 +265,7 @@ impl DaemonState {
             return Check::fail("daemon", details, "run 'cluster-host reload'");
         }
         let configured = loaded.config.topologies.keys();
-        let missing = configured.filter(|name| !self.topologies.contains_key(*name));
+        let missing = configured.filter(|name| self.overview.topologies.iter().all(|it| it.name != **name));
         let missing: Vec<&str> = missing.map(TopologyName::as_str).collect();
         if !missing.is_empty() {
             let details = format!("the daemon at {address} has no topology {}", missing.join(", "));
@@ -282,24 +277,17 @@ impl DaemonState {
     }
 
     async fn check_failure_detector(&self, config: &FailureDetectorConfig, cluster: &str) -> Vec<Check> {
-        let local = self.members.local_node.as_ref();
+        let local = self.overview.members.local_node.as_ref();
         let checks = failure_detector::check((config, cluster), local, &self.explanations).await;
-        let isolated = self.members.isolated.then(|| {
-            Check::warn(
-                "isolated",
-                "no other member answers",
-                "check the network of this machine, unless it is the last survivor",
-            )
-        });
 
         // Only some members of a large cluster have an explanation, so take the addresses from the member list.
-        let addresses = self.members.members.iter().filter_map(|member| {
+        let addresses = self.overview.members.members.iter().filter_map(|member| {
             member.addresses_or_host().find_map(|address| host_and_port(address).0.parse().ok())
         });
         let crowded = neighbor_table_warning(&addresses.collect())
             .map(|reason| Check::warn("neighbor table", reason.message(), reason.help().unwrap_or_default()));
 
-        isolated.into_iter().chain(crowded).chain(checks).collect()
+        crowded.into_iter().chain(checks).collect()
     }
 
     /// Finds an unfinished rotation. Daemons that don't answer have their own checks.
@@ -308,7 +296,7 @@ impl DaemonState {
         let differing = self.secrets.iter().filter(|it| !it.secrets.is_empty() && it.secrets != *own);
         let names = Vec::from_iter(differing.map(|holder| holder.daemon.as_str()));
         (!names.is_empty()).then(|| {
-            let details = format!("other secrets than this daemon's are in use at {}", few(&names));
+            let details = format!("these daemons hold different secrets from this one: {}", few(&names));
             Check::warn(
                 "secrets",
                 details,
@@ -316,74 +304,6 @@ impl DaemonState {
             )
         })
     }
-
-    /// Checks that `disconnect_after` is in effect, if it is set.
-    fn check_disconnect(&self) -> Vec<Check> {
-        const NAME: &str = "disconnect_after";
-        let fail = |Obstacle { node, reason, help, .. }: &Obstacle| {
-            Check::fail(NAME, format!("{node} prevents it: {reason}"), help)
-        };
-        match self.obstacles.as_deref() {
-            None => Vec::new(),
-            Some([]) => vec![Check::pass(NAME, "it is in effect")],
-            Some(obstacles) => obstacles.iter().map(fail).collect(),
-        }
-    }
-
-    /// Checks that the local node is up.
-    fn check_local_node(&self) -> Check {
-        let Some(node) = self.local_node() else {
-            return Check::skipped("local node", "the daemon has no local node");
-        };
-        if node.state == MemberState::Up {
-            return Check::pass("local node", format!("{} is up", node.name));
-        }
-        if node.reason_code() == Some(ReasonCode::Terminating) {
-            let details =
-                format!("{} is leaving: its source has removed it, or reports that it will end", node.name);
-            return Check::warn(
-                "local node",
-                details,
-                "if the node must stay, add it to the source of its topology",
-            );
-        }
-        if node.state == MemberState::Leaving {
-            let details = match node.attributes.get(MAINTENANCE_ATTRIBUTE) {
-                Some(reason) => format!("{} is held for maintenance: {reason}", node.name),
-                None => format!("{} is draining", node.name),
-            };
-            return Check::warn(
-                "local node",
-                details,
-                "when it should serve again, run 'cluster-host drain --cancel'",
-            );
-        }
-        let reason = node.reason.as_ref().map_or("no reason given", Reason::message);
-        let fix = node
-            .reason
-            .as_ref()
-            .and_then(Reason::help)
-            .map_or_else(|| format!("start {}", node.name), str::to_owned);
-        Check::fail("local node", format!("{} is {}: {reason}", node.name, node.state), fix)
-    }
-}
-
-fn check_health(topology: &Topology) -> Check {
-    let reason = topology.status.reason.as_ref();
-    let health = topology.status.health;
-    if let (Health::Running, Some(note)) = (health, reason) {
-        let fix = note.help().unwrap_or("remove the cause of this note, unless it is intended");
-        return Check::warn("health", format!("the daemon reports {health}: {}", note.message()), fix);
-    }
-    if matches!(health, Health::Running | Health::Starting) {
-        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-        return Check::pass("health", format!("the daemon reports {health}{reason}"));
-    }
-    let details =
-        format!("the daemon reports {health}: {}", reason.map_or("no reason given", Reason::message));
-    let fix = reason.and_then(Reason::help);
-    let fix = fix.unwrap_or("fix the failed checks above; 'cluster-host topologies' shows the counters");
-    Check::fail("health", details, fix)
 }
 
 /// Returns an error of the client as the reason of a check.

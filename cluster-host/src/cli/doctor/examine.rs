@@ -60,6 +60,7 @@ pub(super) async fn examine(
     let mut report = Report::default();
     let Some(config) = &request.config else {
         read_daemon(request, None).await.check_without_config(&mut report);
+        report.sort();
         report.add(Phase::Daemon, &Subject::default(), Check::skipped("other checks", "they need --config"));
         return Ok(report);
     };

@@ -15,6 +15,9 @@ pub(super) enum Phase {
     Resolution,
     Connection,
     Daemon,
+    /// The health that the daemon reports for its topologies.
+    Topologies,
+    Services,
     Clocks,
 }
 
