@@ -134,11 +134,15 @@ impl Host {
         self.process.id()
     }
 
-    /// Returns the resident memory in KiB.
+    /// Returns the resident memory that the daemon has allocated, in KiB. The pages of its program don't count,
+    /// because the kernel loads and drops them as it likes.
     pub(crate) fn memory_kib(&self) -> u64 {
         let status = fs::read_to_string(self.proc("status")).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        line.split_whitespace().next().unwrap().parse().unwrap()
+        let kib = |key: &str| -> u64 {
+            let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+            line.split_whitespace().next().unwrap().parse().unwrap()
+        };
+        kib("RssAnon:") + kib("RssShmem:")
     }
 
     /// Returns the number of open file descriptors. Only root may list them, but newer kernels report their

@@ -32,6 +32,8 @@ const TOPOLOGIES: usize = 208;
 const RESTARTS: u64 = 4;
 /// Maximum growth of the daemon's memory per fault, in KiB.
 const GROWTH_KIB_MAX: f64 = 4.0;
+/// Largest single rise of the daemon's memory that isn't counted as a leak, in KiB.
+const RISE_KIB_MAX: u64 = 4 * 1024;
 
 /// A thousand faults of sixteen kinds leave no process, no descriptor and no memory behind. Each topology is
 /// restarted as often as its limit allows, and other topologies are not affected.
@@ -67,17 +69,22 @@ fn soak_a_thousand_faults_leave_nothing_behind() {
     check_steady(&host);
     host.wait_for("only the process of steady to be left", || (children(&host).len() == 1).then_some(()));
     host.wait_for("its descriptors to be closed", || (host.descriptors() <= expected).then_some(()));
-    let growth = slope(&without_largest_step(&memory)) * memory.len() as f64 / faults as f64;
+
+    let (rise, rest) = split_largest_rise(&memory);
+    let growth = slope(&rest) * memory.len() as f64 / faults as f64;
+    println!("largest rise: {rise} KiB; growth without it: {growth:.2} KiB per fault");
+    assert!(rise <= RISE_KIB_MAX, "the memory rose by {rise} KiB at once: {memory:?}");
     assert!(growth < GROWTH_KIB_MAX, "{growth} KiB more with each fault: {memory:?}");
     assert!(host.terminate().success(), "{}", host.log());
 }
 
-/// Removes the largest rise from the samples. On a busy machine, the memory can rise once by megabytes. A leak has many steps.
-fn without_largest_step(samples: &[u64]) -> Vec<u64> {
+/// Returns the largest rise, and the samples without it. On a busy machine, many plugin processes fail at the same time,
+/// and the allocator keeps the memory of that peak. A leak has many steps instead.
+fn split_largest_rise(samples: &[u64]) -> (u64, Vec<u64>) {
     let rises = (1..samples.len()).map(|at| (samples[at].saturating_sub(samples[at - 1]), at));
     let (rise, at) = rises.max().unwrap();
     let (before, after) = samples.split_at(at);
-    before.iter().copied().chain(after.iter().map(|sample| sample - rise)).collect()
+    (rise, before.iter().copied().chain(after.iter().map(|sample| sample - rise)).collect())
 }
 
 /// Returns the number of restarts of each broken topology, and whether it has stopped.
