@@ -166,8 +166,8 @@ test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Ne
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" --bundle "$(BUNDLE)" \
 	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
-# Commit of the last release. Until 0.1 is published, it is the first commit with the formats of 0.1.
-UPGRADE_FROM ?= 2f3bd68b52e855c051f0bd18b30a04d9954d5f4b
+# Commit of the last release. Until 0.1 is published, it is the last commit that added a feature of 0.1 to the formats.
+UPGRADE_FROM ?= 7e382d7413b731e532fdabe624ee97ebf0b28cf3
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
