@@ -6,7 +6,7 @@ build=$(realpath "${CARGO_TARGET_DIR:-../../target}/debug")
 
 jq --compact-output '{components, paths} | walk(if type == "object" then del(.description, .summary | strings) else . end)' \
     ../../cluster-host/src/api/openapi.json >openapi.json
-awk -F ' [|] ' '/^## Options outside/ { on = 1 } on && /^#/ { print } on && /^[|] `/ { print $1 " | " $2 " | " $3 " |" }' \
+awk -F ' [|] ' '/^## Top-level options/ { on = 1 } on && /^#/ { print } on && /^[|] `/ { print $1 " | " $2 " | " $3 " |" }' \
     ../../docs/reference/configuration.md >options.txt
 
 work=$(mktemp -d)

@@ -42,11 +42,11 @@ fn members_are_a_table() {
     let members = [this, member("n1@10.0.0.7"), silent, hostile];
     let members = members.map(Arc::new);
     expect![[r#"
-        NAME         STATE    SINCE  TOPOLOGIES        INCARNATION  ADDRESSES                     REASON
-        a@h (self)   up       60s    -                 -            -                             -
-        n1@10.0.0.7  down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
-        n2@h         down     58s    gossip mesh=down  17           10.0.0.7:9000 [fd00::7]:9000  mesh: connection refused
-        n3@h         leaving  60s    -                 -            -                             bye�]0;pwned��n4@h up
+        NAME         STATE    SINCE  TOPOLOGIES        ADDRESSES                     REASON
+        a@h (self)   up       60s    -                 -                             -
+        n1@10.0.0.7  down     58s    gossip mesh=down  10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
+        n2@h         down     58s    gossip mesh=down  10.0.0.7:9000 [fd00::7]:9000  mesh: connection refused
+        n3@h         leaving  60s    -                 -                             bye�]0;pwned��n4@h up
     "#]].assert_eq(&printed(|out| member_table::print(out, &members, &[].into(), now(), Colour::Never)));
 }
 
@@ -307,39 +307,47 @@ fn help_of_each_command_has_an_example() {
 
         Usage: cluster-host <COMMAND>
 
-        Commands:
+        Run the daemon:
           run          Run the daemon in the foreground
           check        Check a configuration file and print all errors
-          keygen       Create a random secret for a cluster
-          members      List the members of the cluster
-          services     List the services, with the number of their instances that are up
-          events       Show which members joined, left or changed, one event per line
-          explain      Explain why a node is, or is not, in the cluster
-          doctor       Find out why nodes are not connected, and print suggested fixes
-          topologies   Show the health and the counters of each topology
           reload       Reload the configuration and the plugins
-          wait         Wait until a number of members are up
-          form         Start a program such as etcd as one cluster with the other instances
-          ready        Check whether the daemon is ready
-          drain        Take the local node out of service
-          attributes   Change the attributes of the local node, and print all of them
-          forget       Remove a node that is gone from the whole cluster
+          keygen       Create a random secret for a cluster
+
+        Look at the cluster:
+          status       Show this node, the services and every current warning
+          members      List the members of the cluster
+          services     List the services, or the endpoints that a proxy receives for one of them
+          events       Show which members joined, left or changed, one event per line
+          topologies   Show each topology's health and counters
+          hooks        Show each hook's progress and its last error
           secrets      Show which secrets each member and watcher holds
-          hooks        Show the position and the last error of each hook
-          strategies   List strategies and connectors, or show the options of one of them
+
+        Troubleshoot:
+          doctor       Find out why nodes are not connected, and print suggested fixes
+          explain      Explain why a node is, or is not, in the cluster
           discover     Run one strategy and print the nodes that it finds, without connecting them
-          plugins      List the plugin files, or create a new plugin
+
+        Deploy and maintain nodes:
+          wait         Wait until a number of members are up
+          ready        Check whether the daemon is ready
+          form         Start a program such as etcd as one cluster with the other instances
+          drain        Take the local node out of service
+          attributes   Set or remove the local node's attributes, and print the result
+          forget       Remove a retired node from the whole cluster
+
+        Plugins and setup:
+          plugins      List, install, create and test plugins
+          strategies   List the strategies and connectors, or show one's options
           completions  Print a completion script for a shell
-          help         Print this message or the help of the given subcommand(s)
 
         Options:
           -h, --help     Print help
           -V, --version  Print version
 
         Examples:
-          cluster-host check --config cluster.toml    Find errors in a configuration
-          cluster-host run --config cluster.toml      Start the daemon
-          cluster-host members                        List the members of the running cluster
+          cluster-host run --config cluster.toml    Start the daemon
+          cluster-host status                       See how the cluster is doing
+          cluster-host help members                 Read about one command
 
         Exit codes:
           0  success
