@@ -30,7 +30,7 @@ fn the_page_names_a_service_without_a_working_instance_and_shows_versions() {
         browser.open(&web_host.address());
         browser.wait_text("#summary", "No instance of billing is up · 4 of 300");
         browser.wait_text("#services li", "billing 0 of 4 up");
-        browser.wait_text("#services li", "Proxies receive 0 endpoints");
+        browser.wait_text("#services li", "Endpoints unknown");
         browser.wait_text("#services li:last-child", "Proxies receive 295 endpoints");
         browser.wait_text("#map [aria-label=billing] header", "0 of 4 instances up");
         assert_eq!(browser.count("[aria-label=\"Members of api\"] .tile[data-self]"), 1);
