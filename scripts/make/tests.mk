@@ -71,7 +71,7 @@ smoke-elixir: debug setup-tests
 # `make test-real` has the other tests of the Elixir package.
 .PHONY: test-long
 test-long: MIX_TEST_OPTIONS = --only rebar3
-test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks publishable test-as-root ec2 ## Run variations, long waits, and tests that need servers or a browser
+test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks publishable test-as-root ## Run variations, long waits, and tests that need servers or a browser
 
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
@@ -128,7 +128,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-forming test-elixir-real test-netsplits test-pods workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-forming test-elixir-real test-netsplits test-pods ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
