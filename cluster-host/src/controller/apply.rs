@@ -1,7 +1,7 @@
-//! Applies a configuration: changes the instances and the membership to the desired state.
+//! Applies a configuration by bringing the instances and the membership in line with the desired state.
 //!
-//! Additions come before removals. The members of a removed topology stay until each added topology has
-//! reported its own, at most [`REPORT_AWAITED_MAX`]. So a node that is in both never leaves.
+//! Additions come before removals. A removed topology keeps its members until every added topology has
+//! reported, for at most [`REPORT_AWAITED_MAX`], so a node that belongs to both never leaves.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{clock, config::NodeConfig};
 
-/// Longest time that the members of a removed topology stay while an added topology has not reported.
+/// How long a removed topology keeps its members while it waits for the added ones to report.
 const REPORT_AWAITED_MAX: Duration = Duration::from_mins(1);
 
 /// A topology to apply: how it differs from the active one, and the connector that it uses.
@@ -35,10 +35,11 @@ struct TopologyUpdate<'a> {
 }
 
 impl Controller {
-    /// Applies a configuration. Returns the differences from the previous one.
+    /// Applies a configuration, and returns how it differs from the previous one.
     pub(crate) fn apply(&mut self, desired: &DesiredState) -> ConfigDiff {
         let now = clock::now();
         let diff = self.active.diff(desired);
+
         if let Some(node) = &desired.config.node {
             self.apply_checks(node);
             let node = desired.config.local_node(0);
@@ -47,6 +48,8 @@ impl Controller {
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
             detector.configure(config, &desired.topologies);
         }
+
+        // Connectors come first, because the topologies refer to them.
         let ids = self.active.match_connectors(&desired.connectors);
         for (id, connector) in ids.iter().zip(&desired.connectors) {
             self.apply_connector(*id, connector, now);
@@ -56,27 +59,33 @@ impl Controller {
             let change = self.active.diff_topology(name, topology);
             self.apply_topology(TopologyUpdate { name, desired: topology, change, connector }, now);
         }
+
         let awaited: BTreeSet<_> = diff.added.iter().cloned().collect();
         for name in &diff.removed {
             self.remove_topology(name, awaited.clone(), now);
         }
+
         self.hooks.apply(&desired.config, self.events.log(), &self.ctx.status);
         self.active.set(desired, ids);
         self.ctx.readiness.configure(&desired.config, self.ctx.local_node.is_expected());
         self.is_announced = desired.topologies.values().any(|topology| topology.has_heartbeats);
+
+        // A removal that isn't waiting for any added topology is due right away.
         self.remove_due();
         self.watch_members();
         self.publish_local_node(now);
         diff
     }
 
-    /// Passes all members to the failure detector, because their topologies may begin or cease to use it.
+    /// Passes every member to the failure detector again, because a topology may have started or stopped
+    /// using it.
     fn watch_members(&mut self) {
         let Some(detector) = &mut self.detector else { return };
         let snapshot = self.membership.snapshot();
         for (name, member) in &snapshot.members {
             detector.set_member(name, Some(member), &self.membership);
-            // A restarted strategy never reports the members that were learned from seeds, so their next answers have to.
+            // A restarted strategy never reports the members that were learned from seeds, so ping them and
+            // let their answers bring them back.
             let has_seeds = |name| snapshot.topologies.get(name).is_some_and(|it| it.seeds_answer.is_some());
             if member.topologies.iter().any(|it| has_seeds(&it.name)) {
                 detector.confirm(std::slice::from_ref(name));
@@ -84,13 +93,15 @@ impl Controller {
         }
     }
 
-    /// Starts, replaces or ends the checks. The last result stays until a new check has one.
+    /// Starts, replaces or stops the health and role checks. The last result stands until a new check has
+    /// one.
     fn apply_checks(&mut self, node: &NodeConfig) {
         let tracker = &mut self.ctx.local_node;
         // An empty check always passes. It still notices when a draining application restarts.
         let config = node.check.clone().unwrap_or_default();
         let port = node.application_port();
         match &self.checker {
+            // An unchanged check keeps running, along with its count of failures.
             Some(checker) if checker.config == config && checker.port == port => {}
             _ if node.check.is_none() && port.is_none() => self.checker = None,
             _ => {
@@ -112,6 +123,7 @@ impl Controller {
         }
     }
 
+    /// Starts a new connector, or updates a running one. It only restarts if its options or its code changed.
     fn apply_connector(&mut self, id: ConnectorId, desired: &DesiredConnector, now: Now) {
         let instance_id = InstanceId::Connector(id);
         // Stopping a connector would take its members down, so the old version runs until the pinned one is installed.
@@ -132,6 +144,7 @@ impl Controller {
             self.instances.insert(instance_id, instance);
             return;
         };
+
         self.membership.change_connector(desired.spec(id));
         if before.config.connect == desired.config.connect && before.code_id == desired.plugin.code_id {
             instance.set_topologies(&desired.topologies);
@@ -142,8 +155,11 @@ impl Controller {
         }
     }
 
+    /// Starts a new topology's strategy, or updates a running one.
     fn apply_topology(&mut self, update: TopologyUpdate<'_>, now: Now) {
         let TopologyUpdate { name, desired, change, connector } = update;
+
+        // A later reload can bring a topology back while its removal is still pending.
         let was_removed = self.active.removals.remove(name).is_some();
         self.membership.change_topology(desired.spec(name, connector), now);
         self.membership.set_missing_is_leaving(
@@ -154,6 +170,7 @@ impl Controller {
         if change == TopologyChange::Source || was_removed {
             self.membership.replace_source(name, now);
         }
+
         let id = InstanceId::Strategy(name.clone());
         let Some(instance) = self.instances.get_mut(&id) else {
             self.ctx.status.add(name.clone(), desired.stats());
@@ -161,19 +178,21 @@ impl Controller {
             self.instances.insert(id, instance);
             return;
         };
+
         let is_same_strategy = matches!(change, TopologyChange::Adjusted | TopologyChange::None);
-        // A reload starts a strategy again that was given up: its cause may have been fixed.
+        // A reload also revives a strategy that we gave up on, since the cause may have been fixed.
         if is_same_strategy && !instance.has_given_up() {
             instance.set_policy(desired.policy());
             self.ctx.status.set_connector(name, desired.config.connect.name(), desired.connector_isolation);
             return;
         }
+
         self.ctx.status.add(name.clone(), desired.stats());
         instance.replace(desired.instance(name), desired.policy(), now.instant);
         self.membership.strategy_stopped(name, now);
     }
 
-    /// Stops the strategy of a topology. The members stay until the awaited topologies have reported theirs.
+    /// Stops a topology's strategy. Its members stay until the `awaited` topologies have reported.
     fn remove_topology(&mut self, name: &TopologyName, awaited: BTreeSet<TopologyName>, now: Now) {
         self.membership.strategy_stopped(name, now);
         if !awaited.is_empty() {
@@ -182,13 +201,14 @@ impl Controller {
             let reason = format!("topology removed; its members stay until {names} has reported its nodes");
             self.membership.set_health(name, Health::Stopped, Some(reason.into()), now);
         }
+
         let deadline = now.instant + REPORT_AWAITED_MAX;
         self.active.removals.insert(name.clone(), PendingRemoval { awaited, deadline });
-        // The node stays, so the strategy must not announce to the other nodes that it leaves.
+        // The node keeps running, so the strategy must not tell the others that it's leaving.
         self.stop_instance(&InstanceId::Strategy(name.clone()), StopReason::Restart, now);
     }
 
-    /// Stops a connector. Connections that do not end with it stay.
+    /// Stops a connector. Connections that can outlive it stay open.
     fn remove_connector(&mut self, id: ConnectorId, now: Now) {
         self.active.connectors.remove(&id);
         self.ctx.local_node.remove_connector(id);
@@ -196,8 +216,7 @@ impl Controller {
         self.stop_instance(&InstanceId::Connector(id), StopReason::Restart, now);
     }
 
-    /// Removes the topologies whose members need not stay any longer, and the connectors that no topology
-    /// uses.
+    /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.
     pub(super) fn remove_due(&mut self) {
         let now = clock::now();
         for name in self.active.take_due(&self.membership.snapshot(), now.instant) {

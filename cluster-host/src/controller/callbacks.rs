@@ -1,4 +1,4 @@
-//! Receives the calls of a running plugin instance, on the plugin's own threads.
+//! Receives the calls that a running plugin instance makes from its own threads.
 
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -22,7 +22,8 @@ use super::{
 };
 use crate::status::HostStatus;
 
-/// Callbacks of one start of an instance. They put events into the mailbox of the controller, and never wait.
+/// The callbacks for one start of an instance. They queue events in the controller's mailbox, and never
+/// block.
 #[derive(Debug)]
 pub(crate) struct InstanceCallbacks {
     source: EventSource,
@@ -30,7 +31,7 @@ pub(crate) struct InstanceCallbacks {
     topologies: Mutex<Vec<TopologyName>>,
     mailbox: Arc<Mailbox>,
     status: Arc<HostStatus>,
-    /// Operation whose answer is the next list of connections; 0 for none.
+    /// The `List` operation that the next list of connections answers, or 0 if there is none.
     list_operation: AtomicU64,
 }
 
@@ -51,7 +52,7 @@ impl InstanceCallbacks {
         self.list_operation.store(operation.0, Ordering::SeqCst);
     }
 
-    /// Changes the topologies that use the instance.
+    /// Sets the topologies that share this instance's counters.
     pub(crate) fn set_topologies(&self, topologies: &[TopologyName]) {
         topologies.clone_into(&mut self.topologies.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -67,6 +68,7 @@ impl HostCallbacks for InstanceCallbacks {
     }
 
     fn report(&self, report: Report) -> Result<(), ReportError> {
+        // Only strategies discover nodes.
         let InstanceId::Strategy(topology) = &self.source.instance else {
             return Err(ReportError::HostFailed);
         };
@@ -84,7 +86,7 @@ impl HostCallbacks for InstanceCallbacks {
 
     fn completed(&self, op: u64, outcome: OperationOutcome) {
         let outcome = match outcome {
-            // A connector without a list answers the operation too.
+            // A connector that can't list its connections has still answered the operation.
             OperationOutcome::Done | OperationOutcome::Unsupported => Outcome::Done,
             OperationOutcome::Unreachable(reason) | OperationOutcome::NotPartOfNetwork(reason) => {
                 Outcome::Failed(reason)
@@ -99,12 +101,16 @@ impl HostCallbacks for InstanceCallbacks {
 
     fn connection(&self, change: ConnectionChange) {
         let ConnectionChange { generation, node, up, reason, .. } = change;
-        let reason = || reason.unwrap_or_else(|| "the connector reported the loss without a reason".into());
-        let state = if up { Ok(()) } else { Err(reason()) };
+        let state = if up {
+            Ok(())
+        } else {
+            Err(reason.unwrap_or_else(|| "the connector reported the loss without a reason".into()))
+        };
         self.push(InstanceEvent::Connector(ConnectorInput::Changed { generation, node, state }));
     }
 
     fn connections(&self, generation: u64, nodes: Vec<NodeName>) {
+        // The list carries no operation ID of its own, so pair it with the request, if there was one.
         let operation = self.list_operation.swap(0, Ordering::SeqCst);
         let operation = (operation != 0).then_some(OperationId(operation));
         let nodes = nodes.into_iter().collect();

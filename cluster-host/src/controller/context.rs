@@ -1,4 +1,4 @@
-//! Context in which strategies and connectors are started.
+//! The context in which strategies and connectors start.
 
 use std::sync::Arc;
 
@@ -13,6 +13,6 @@ pub(crate) struct Context {
     pub(crate) local_node: LocalNodeTracker,
     pub(crate) readiness: Arc<ReadinessCheck>,
     pub(crate) meters: Arc<Counters>,
-    /// Address of the API, if it is served.
+    /// The API's address, if it's being served.
     pub(crate) api: Option<cluster_client::Address>,
 }

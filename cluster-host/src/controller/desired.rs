@@ -1,5 +1,5 @@
-//! Desired state: a configuration with its plugins, found and checked. Creating it starts and changes
-//! nothing.
+//! The desired state: a configuration whose plugins have been found and checked. Building it starts nothing
+//! and changes nothing.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -30,17 +30,16 @@ use crate::{
     status::TopologyStats,
 };
 
-/// Reason why a host did not start, or why a new configuration was refused. A running host keeps its
-/// configuration.
+/// Why a host didn't start, or refused a new configuration. A running host keeps its current one.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// No plugin has a strategy or connector of the configuration. (operator)
+    /// The configuration names a strategy or connector that no plugin provides. (operator)
     #[error("topology {topology}: {error}")]
     Lookup {
         /// Topology that uses the strategy or connector.
         topology: TopologyName,
-        /// Reason, with the available names.
+        /// What went wrong, along with the available names.
         #[source]
         error: LookupError,
     },
@@ -49,12 +48,11 @@ pub enum StartError {
     Load {
         /// Topology that uses the plugin.
         topology: TopologyName,
-        /// Reason of the failure.
+        /// What went wrong.
         #[source]
         error: LoadError,
     },
-    /// A plugin that is linked into the program refuses its options. Other plugins run in processes of their
-    /// own, and refuse wrong options when they start. (operator)
+    /// A built-in plugin rejected its options. Other plugins only reject theirs when they start. (operator)
     #[error("topology {topology}: {}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Options {
         /// Topology with the wrong options.
@@ -62,7 +60,7 @@ pub enum StartError {
         /// One error for each wrong option.
         errors: Vec<ConfigError>,
     },
-    /// The plugin of a strategy may not receive the secret of the cluster. (operator)
+    /// The strategy's plugin isn't allowed to receive the cluster secret. (operator)
     #[error("topology {0}: {1}; {help}", help = .1.help().unwrap_or_default())]
     NotShipped(TopologyName, Reason),
     /// The failure detector cannot read its secret, or open its port. (operator)
@@ -71,9 +69,9 @@ pub enum StartError {
     /// The DNS interface cannot open its port. (operator)
     #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
     Dns {
-        /// Value of `listen`.
+        /// The configured `listen` address.
         address: std::net::SocketAddr,
-        /// Error of the system.
+        /// The operating system's error.
         error: std::io::Error,
     },
     /// The state directory cannot be used. (operator)
@@ -101,11 +99,11 @@ pub(crate) struct DesiredTopology {
     pub(crate) uses_failure_detector: bool,
 }
 
-/// A connector. All topologies with an equal `connect` share it.
+/// A connector, shared by all topologies with the same `connect`.
 #[derive(Debug)]
 pub(crate) struct DesiredConnector {
     pub(crate) name: String,
-    /// Configuration of one of these topologies.
+    /// The configuration of the first of these topologies.
     pub(crate) config: TopologyConfig,
     pub(crate) topologies: Vec<TopologyName>,
     pub(crate) plugin: ResolvedPlugin,
@@ -117,12 +115,12 @@ pub(crate) struct DesiredConnector {
 pub(crate) struct ResolvedPlugin {
     pub(crate) plugin: PluginHandle,
     pub(crate) code_id: CodeId,
-    /// Name of the plugin for people. Like the version, it's unknown if the plugin is not installed.
+    /// The plugin's display name. Like the version, it's unknown if the plugin isn't installed.
     source: Option<String>,
     version: Option<String>,
 }
 
-/// Finds the plugins of a configuration.
+/// Finds the plugins that a configuration needs.
 struct Resolver<'a> {
     registry: &'a PluginRegistry,
     local: LocalNode,
@@ -134,21 +132,23 @@ struct PluginRef<'a> {
     name: &'a str,
     isolation: &'a IsolationConfig,
     config: &'a PluginConfig,
-    /// Key of the options, within the topology.
+    /// Where its options are within the topology's table, for error messages.
     path: String,
 }
 
 impl DesiredState {
-    /// Finds and checks the plugins of a configuration.
+    /// Finds and checks a configuration's plugins.
     pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
         config.apply_to(registry, None);
         let resolver = Resolver { registry, local: config.local_node(0) };
         let mut desired =
             Self { config: Config::default(), topologies: BTreeMap::new(), connectors: Vec::new() };
+
         for (name, topology) in &config.topologies {
             topology
                 .check_recipient(registry)
                 .map_err(|reason| StartError::NotShipped(name.clone(), reason))?;
+
             let strategy = PluginRef {
                 kind: ExportKind::Strategy,
                 name: &topology.strategy,
@@ -157,14 +157,14 @@ impl DesiredState {
                 path: "config".to_owned(),
             };
             let plugin = resolver.resolve(name, &strategy)?;
+
             let connector = desired.connector(&resolver, name, topology)?;
             let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
-            let (config, uses_failure_detector) =
-                (topology.clone(), topology.is_watched() && config.failure_detector.is_some());
+            let uses_failure_detector = topology.is_watched() && config.failure_detector.is_some();
             let connector_isolation =
                 connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
             let part = DesiredTopology {
-                config,
+                config: topology.clone(),
                 plugin,
                 connector,
                 connector_isolation,
@@ -173,6 +173,7 @@ impl DesiredState {
             };
             desired.topologies.insert(name.clone(), part);
         }
+
         desired.config = config;
         Ok(desired)
     }
@@ -187,8 +188,8 @@ impl DesiredState {
         self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint())).collect()
     }
 
-    /// Returns the index of a topology's connector. An earlier topology with an equal `connect` has the same
-    /// one.
+    /// Returns the index of a topology's connector, adding it unless an earlier topology has the same
+    /// `connect`.
     fn connector(
         &mut self,
         resolver: &Resolver<'_>,
@@ -198,13 +199,14 @@ impl DesiredState {
         let Some(connector) = topology.connect.connector() else {
             return Ok(None);
         };
-        let shares = |part: &DesiredConnector| part.config.shares_connector(topology);
-        if let Some(index) = self.connectors.iter().position(shares) {
-            if let Some(part) = self.connectors.get_mut(index) {
-                part.topologies.push(name.clone());
+
+        for (index, existing) in self.connectors.iter_mut().enumerate() {
+            if existing.config.shares_connector(topology) {
+                existing.topologies.push(name.clone());
+                return Ok(Some(index));
             }
-            return Ok(Some(index));
         }
+
         let wanted = PluginRef {
             kind: ExportKind::Connector,
             name: &connector.name,
@@ -225,10 +227,11 @@ impl DesiredState {
 }
 
 impl Resolver<'_> {
-    /// Finds a plugin. A plugin that is linked in also checks its options, which costs nothing.
+    /// Finds and opens a plugin. A built-in plugin also validates its options here, since that costs nothing.
     fn resolve(&self, topology: &TopologyName, wanted: &PluginRef<'_>) -> Result<ResolvedPlugin, StartError> {
         let source = match self.registry.find(wanted.kind, wanted.name) {
             Ok(source) => source,
+            // A pinned version that isn't installed only degrades its topology. The daemon still starts.
             Err(error) if error.cause == LookupErrorCause::NotInstalled => {
                 return Ok(ResolvedPlugin {
                     plugin: Arc::new(MissingPlugin(error)),
@@ -239,13 +242,15 @@ impl Resolver<'_> {
             }
             Err(error) => return Err(StartError::Lookup { topology: topology.clone(), error }),
         };
+
         let config = wanted.config.to_value();
         let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
         let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;
+
         if source.code_id() == CodeId::BuiltIn {
             let errors = match plugin.validate(wanted.kind, wanted.name, &config, &self.local) {
                 Ok(errors) | Err(PluginError::Config(errors)) => errors,
-                // The start of the plugin reports other errors.
+                // Any other error resurfaces when the plugin starts.
                 Err(_) => Vec::new(),
             };
             if !errors.is_empty() {
@@ -253,6 +258,7 @@ impl Resolver<'_> {
                 return Err(StartError::Options { topology: topology.clone(), errors });
             }
         }
+
         Ok(ResolvedPlugin {
             plugin,
             code_id: source.code_id(),
@@ -267,7 +273,7 @@ impl ResolvedPlugin {
         if self.plugin.is_isolated() { Isolation::Process } else { Isolation::InProcess }
     }
 
-    /// Returns how the plugin describes a strategy or connector. If that fails, so does its start.
+    /// Returns the plugin's description of a strategy or connector. Errors are left for the start to report.
     fn offer(&self, wanted: &PluginRef<'_>) -> Option<Export> {
         let offers = self.plugin.describe().ok()?;
         offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name)
@@ -275,7 +281,8 @@ impl ResolvedPlugin {
 }
 
 impl DesiredTopology {
-    /// Returns a fingerprint of the source. A hash keeps the secrets of its config out of the state directory.
+    /// Returns a fingerprint of the source. Hashing keeps any secrets in its config out of the state
+    /// directory.
     fn fingerprint(&self) -> String {
         let TopologyConfig { strategy, config, seeds, .. } = &self.config;
         let config = config.to_value().to_string();
@@ -327,6 +334,7 @@ impl DesiredTopology {
         }
     }
 
+    /// Returns what's needed to start the strategy.
     pub(crate) fn instance(&self, name: &TopologyName) -> InstanceSpec {
         InstanceSpec {
             id: InstanceId::Strategy(name.clone()),
@@ -375,6 +383,7 @@ impl DesiredConnector {
         self.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
     }
 
+    /// Returns what's needed to start the connector.
     pub(crate) fn instance(&self, id: ConnectorId) -> InstanceSpec {
         let config = self.config.connect.connector().map(|connector| connector.config.to_value());
         InstanceSpec {

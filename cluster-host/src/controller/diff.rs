@@ -1,4 +1,4 @@
-//! Differences between a new configuration and the active one.
+//! Compares a new configuration with the active one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use crate::{
     hooks::HookChanges,
 };
 
-/// Differences between two configurations: names of topologies, hooks and tables.
+/// How two configurations differ, by the names of their topologies, hooks and tables.
 ///
 /// # Examples
 ///
@@ -35,30 +35,30 @@ use crate::{
 pub struct ConfigDiff {
     /// New topologies.
     pub added: Vec<TopologyName>,
-    /// Topologies with another strategy, or another configuration of the strategy.
+    /// Topologies whose strategy, or its config, has changed.
     pub changed: Vec<TopologyName>,
-    /// Topologies whose strategy is restarted with the same configuration, because its plugin file or
-    /// isolation changed.
+    /// Topologies whose strategy restarts with the same config, because its plugin file or its isolation
+    /// changed.
     pub restarted: Vec<TopologyName>,
-    /// Topologies with other options or another connector, whose strategy keeps running.
+    /// Topologies whose options or connector changed. Their strategy keeps running.
     pub adjusted: Vec<TopologyName>,
     /// Removed topologies.
     pub removed: Vec<TopologyName>,
     /// Unchanged topologies.
     pub unchanged: Vec<TopologyName>,
-    /// Changes of the hooks.
+    /// Added, changed and removed hooks.
     pub hooks: HookChanges,
     /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
     pub tables: Vec<&'static str>,
 }
 
-/// Label of the unchanged topologies.
+/// The label for unchanged topologies.
 pub(crate) const UNCHANGED: &str = "unchanged";
 
-/// Keys that differ and cannot be changed by a reload.
+/// Keys that changed, but that a reload can't apply.
 pub(crate) type RestartRequired = Vec<&'static str>;
 
-/// The keys that only a restart of the daemon can change, and whether two configurations differ there.
+/// The keys that need a daemon restart, each with a test for whether it changed.
 pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("cluster", |one, other| one.cluster != other.cluster),
     ("node.name", |one, other| node_name(one) != node_name(other)),
@@ -74,8 +74,7 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("state", |one, other| one.state != other.state),
 ];
 
-/// The tables without topologies or hooks that a reload can change, and whether two configurations differ
-/// there.
+/// The remaining tables that a reload can change, each with a test for whether it changed.
 const TABLES: &[(&str, Differs)] = &[
     ("node", |one, other| one.node != other.node),
     ("failure_detector", |one, other| one.failure_detector != other.failure_detector),
@@ -85,7 +84,7 @@ const TABLES: &[(&str, Differs)] = &[
 
 type Differs = fn(&Config, &Config) -> bool;
 
-/// Returns the port and the address of the failure detector. Without one, there is no port.
+/// Returns the failure detector's port and bind address, if there is a detector.
 fn detector_address(config: &Config) -> (Option<NonZeroU16>, Option<IpAddr>) {
     config.failure_detector.as_ref().map_or((None, None), |detector| (Some(detector.port), detector.bind))
 }
@@ -94,7 +93,7 @@ fn disconnect_after(config: &Config) -> Option<Duration> {
     Some(config.failure_detector.as_ref()?.disconnect_after?.get())
 }
 
-/// Whether a key differs from which the name of the node is derived.
+/// Whether the node's name changed along with a key that it can be derived from.
 fn renames(one: &Config, other: &Config, key: fn(&NodeConfig) -> &Option<String>) -> bool {
     one.node
         .as_ref()
@@ -110,11 +109,13 @@ fn node_name(config: &Config) -> Option<&NodeName> {
 #[derive(Debug, Default)]
 pub(super) struct ActiveState {
     config: Config,
-    /// Code of each strategy's plugin.
+    /// The code that each topology's strategy runs.
     code_ids: BTreeMap<TopologyName, CodeId>,
     pub(super) connectors: BTreeMap<ConnectorId, ActiveConnector>,
+    /// How many connector IDs have been handed out. They are never reused.
     connectors_count: u32,
-    /// Connectors of the configuration. Other ones are removed with the last topology that uses them.
+    /// The connectors that the configuration asks for. Any other goes away with the last topology that uses
+    /// it.
     wanted: BTreeSet<ConnectorId>,
     pub(super) removals: BTreeMap<TopologyName, PendingRemoval>,
 }
@@ -128,7 +129,7 @@ pub(super) struct ActiveConnector {
     pub(super) code_id: CodeId,
 }
 
-/// A removed topology whose members stay for now.
+/// A removed topology that is keeping its members for now.
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
     /// Added topologies that must answer first.
@@ -136,7 +137,7 @@ pub(super) struct PendingRemoval {
     pub(super) deadline: Instant,
 }
 
-/// How one topology differs. The names are those of the fields of [`ConfigDiff`].
+/// How one topology differs. Each variant corresponds to a field of [`ConfigDiff`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopologyChange {
     Added,
@@ -155,7 +156,7 @@ impl ConfigDiff {
             && self.tables.is_empty()
     }
 
-    /// Returns all topologies, by the label of their change.
+    /// Returns all topologies, grouped by how they changed.
     pub(crate) fn lists(&self) -> [(&'static str, &[TopologyName]); 6] {
         let Self { added, changed, restarted, adjusted, removed, unchanged, hooks: _, tables: _ } = self;
         [
@@ -200,18 +201,20 @@ impl ActiveState {
         }
         let is_removed = |name: &&TopologyName| !desired.topologies.contains_key(*name);
         diff.removed = self.config.topologies.keys().filter(is_removed).cloned().collect();
+
         diff.hooks = HookChanges::between(&self.config.on_event, &desired.config.on_event);
         let differing = TABLES.iter().filter(|(_, differs)| differs(&self.config, &desired.config));
         diff.tables = differing.map(|(table, _)| *table).collect();
         diff
     }
 
-    /// Whether a reload can apply a configuration. Otherwise returns the keys that need a restart of the
-    /// daemon.
+    /// Checks that a reload can apply `config`. If not, returns the keys that need a restart.
     pub(super) fn can_become(&self, config: &Config) -> Result<(), RestartRequired> {
+        // Adding or removing the detector changes several keys at once, so name the actual cause.
         if self.config.failure_detector.is_some() != config.failure_detector.is_some() {
             return Err(vec!["the presence of [failure_detector] or `secret`"]);
         }
+
         let differing = RESTART_KEYS.iter().filter(|(_, differs)| differs(&self.config, config));
         let keys: RestartRequired = differing.map(|(key, _)| *key).collect();
         if keys.is_empty() { Ok(()) } else { Err(keys) }
@@ -235,24 +238,28 @@ impl ActiveState {
         }
     }
 
-    /// Records that a configuration was applied. `connectors` are the identities of its connectors.
+    /// Records that a configuration has been applied, along with the IDs of its connectors.
     pub(super) fn set(&mut self, desired: &DesiredState, connectors: Vec<ConnectorId>) {
-        let code_id =
-            |(name, topology): (&TopologyName, &DesiredTopology)| (name.clone(), topology.plugin.code_id);
-        self.code_ids = desired.topologies.iter().map(code_id).collect();
+        self.code_ids = desired
+            .topologies
+            .iter()
+            .map(|(name, topology)| (name.clone(), topology.plugin.code_id))
+            .collect();
         self.config = desired.config.clone();
         self.wanted = connectors.into_iter().collect();
     }
 
-    /// Returns an identity for each desired connector. A running connector with the same configuration is
-    /// reused. If there is none, one with the same name and a common topology is changed in place. Otherwise
-    /// the connector is new.
+    /// Returns an ID for each desired connector.
+    ///
+    /// A running connector with the same configuration is reused. Failing that, one with the same name and a
+    /// topology in common is changed in place. Anything else gets a new ID.
     pub(super) fn match_connectors(&mut self, desired: &[DesiredConnector]) -> Vec<ConnectorId> {
         let mut ids: Vec<Option<ConnectorId>> = vec![None; desired.len()];
         self.reuse(&mut ids, desired, |new, old| old.config.shares_connector(&new.config));
         self.reuse(&mut ids, desired, |new, old| {
             old.name == new.name && old.topologies.iter().any(|name| new.topologies.contains(name))
         });
+
         let mut new_id = || {
             let id = ConnectorId(self.connectors_count);
             self.connectors_count = self.connectors_count.saturating_add(1);
@@ -261,7 +268,7 @@ impl ActiveState {
         ids.into_iter().map(|id| id.unwrap_or_else(&mut new_id)).collect()
     }
 
-    /// Gives running connectors that match to the desired ones without an identity.
+    /// Assigns matching running connectors to the desired ones that don't have an ID yet.
     fn reuse(
         &self,
         ids: &mut [Option<ConnectorId>],
@@ -288,13 +295,14 @@ impl ActiveState {
         unused.map(|(id, _)| *id).collect()
     }
 
-    /// Returns when the members of the next removed topology are removed at the latest.
+    /// Returns the earliest deadline among the pending removals.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.removals.values().map(|removal| removal.deadline).min()
     }
 
-    /// Takes the removed topologies whose members need not stay any longer.
+    /// Takes the pending removals that have nothing left to wait for.
     pub(super) fn take_due(&mut self, snapshot: &Snapshot, now: Instant) -> Vec<TopologyName> {
+        // An awaited topology that has itself been removed since will never answer.
         let has_answered =
             |name: &TopologyName| snapshot.topologies.get(name).is_none_or(|status| status.answered);
         let is_due =

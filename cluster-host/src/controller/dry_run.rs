@@ -1,5 +1,5 @@
-//! Dry run of a reload: starts each new or changed strategy alone, and compares the nodes that it finds with
-//! the members.
+//! Previews a reload: runs each new or changed strategy on its own, and compares what it finds with the
+//! current members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,10 +17,10 @@ use super::{
     diff::ConfigDiff,
 };
 
-/// Time that a strategy has for its first result.
+/// How long a strategy gets to produce its first result.
 const PREVIEW_MAX: Duration = Duration::from_secs(10);
 
-/// Runs the strategies of new and changed topologies at the same time. Returns what each would change.
+/// Runs the strategies of all new and changed topologies concurrently, and returns what each would change.
 pub(crate) async fn dry_run(
     desired: &DesiredState,
     diff: &ConfigDiff,
@@ -28,9 +28,10 @@ pub(crate) async fn dry_run(
     local: Option<&NodeName>,
 ) -> BTreeMap<TopologyName, Preview> {
     let (_, snapshot) = log.snapshot();
-    let new = diff.added.iter().chain(&diff.changed);
-    let new = new.filter_map(|name| Some((name, desired.topologies.get(name)?)));
-    let new = new.map(async |(name, topology)| {
+
+    let names = diff.added.iter().chain(&diff.changed);
+    let topologies = names.filter_map(|name| Some((name, desired.topologies.get(name)?)));
+    let previews = topologies.map(async |(name, topology)| {
         let before = members_of(&snapshot, name);
         let preview = match discover(name, topology, desired.config.local_node(0)).await {
             Ok(discovered) => compare(&before, discovered, local),
@@ -38,14 +39,15 @@ pub(crate) async fn dry_run(
         };
         (name.clone(), preview)
     });
+
     let removed = diff.removed.iter().map(|name| {
         let leaves = members_of(&snapshot, name).into_iter().collect();
         (name.clone(), Preview { leaves, ..Preview::default() })
     });
-    join_all(new).await.into_iter().chain(removed).collect()
+    join_all(previews).await.into_iter().chain(removed).collect()
 }
 
-/// Returns the members that the strategy of a topology currently reports.
+/// Returns the members that a topology's strategy currently reports.
 fn members_of(snapshot: &Snapshot, topology: &TopologyName) -> BTreeSet<NodeName> {
     let is_reported = |member: &Member| member.topologies.iter().any(|reported| reported.name == *topology);
     let members = snapshot.members.iter().filter(|(_, member)| is_reported(member));
@@ -55,11 +57,13 @@ fn members_of(snapshot: &Snapshot, topology: &TopologyName) -> BTreeSet<NodeName
 fn compare(before: &BTreeSet<NodeName>, discovered: Discovered, local: Option<&NodeName>) -> Preview {
     let partial = discovered.completeness == Completeness::Partial;
     let after: BTreeSet<_> = discovered.nodes.into_keys().filter(|name| Some(name) != local).collect();
+
+    // A partial result says nothing about the nodes that it omits.
     let leaves = if partial { Vec::new() } else { before.difference(&after).cloned().collect() };
     Preview { joins: after.difference(before).cloned().collect(), leaves, partial, error: None }
 }
 
-/// Runs the strategy of one topology until its first result.
+/// Runs one topology's strategy until its first result.
 async fn discover(
     name: &TopologyName,
     topology: &DesiredTopology,
@@ -70,6 +74,7 @@ async fn discover(
     let dry_run = DryRun::new(ExportKind::Strategy, &topology.config.strategy, config, &label, local);
     let result = dry_run.run(&*topology.plugin.plugin, PREVIEW_MAX).await;
     let result = result.map_err(|error| format!("cannot start the strategy: {error}"))?;
+
     let reason = result.reason().map(|reason| reason.to_string());
     result
         .discovered

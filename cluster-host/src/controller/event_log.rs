@@ -1,4 +1,4 @@
-//! Logs one line for each event, so that the log contains the history of the cluster.
+//! Logs one line per event, so that the log tells the cluster's history.
 
 use std::net::IpAddr;
 
@@ -13,6 +13,7 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
     let node = event.node.as_ref().map(tracing::field::display);
     let reason = event.reason.as_ref().map(Reason::message);
     let help = event.reason.as_ref().and_then(Reason::help);
+
     match event.kind {
         EventKind::NodeDiscovered => debug!(topology, node, "node discovered"),
         EventKind::NodeUp => {
@@ -29,7 +30,7 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
         EventKind::ConnectFailed => warn!(topology, node, err = reason, help, "cannot connect; trying again"),
         EventKind::TopologyChanged => {
             let status = event.topology.as_ref().and_then(|name| after.topologies.get(name));
-            // If the status has changed again, a later event logs it.
+            // If the status has already changed again, a later event will log it.
             let status = status.filter(|status| status.reason == event.reason);
             match status.map(|status| status.health) {
                 Some(health @ (Health::Degraded | Health::Denied | Health::Stopped)) => {
@@ -46,7 +47,7 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
     }
 }
 
-/// Returns a loopback address of a member whose name has an address of the network.
+/// Returns a loopback address that a member announces although its name has a network address.
 fn misplaced_loopback(member: &Member) -> Option<&String> {
     if member.name.host().parse::<IpAddr>().ok()?.is_loopback() {
         return None;
@@ -54,7 +55,8 @@ fn misplaced_loopback(member: &Member) -> Option<&String> {
     member.addresses.iter().find(|address| is_loopback_host(host_and_port(address).0))
 }
 
-/// Whether the node of an event leaves, or is no longer reported. A node that fails stays a member.
+/// Whether the event's node is going away on purpose: it left, or is no longer reported. A node that merely
+/// fails stays a member.
 fn is_leaving(event: &Event, after: &Snapshot) -> bool {
     let member = event.node.as_ref().and_then(|node| after.members.get(node));
     let has_left = event.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);

@@ -1,4 +1,4 @@
-//! Runs one strategy or connector: starts it, and starts it again when it ends.
+//! Supervises one strategy or connector: starts it, and restarts it when it exits.
 
 use std::{
     sync::Arc,
@@ -17,18 +17,18 @@ use super::{
     spec::InstanceSpec,
 };
 
-/// Time that an instance has to end after a stop request.
+/// How long an instance gets to exit after being asked to stop.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 
-/// A strategy or connector that is started again when it ends.
+/// A strategy or connector that is restarted when it exits.
 #[derive(Debug)]
 pub(crate) struct SupervisedInstance {
     pub(crate) spec: InstanceSpec,
     restarts: RestartTracker,
     state: InstanceState,
-    /// Number of the current start.
+    /// The serial number of the current start.
     start: u64,
-    /// Stopped or replaced plugin instances whose threads or processes have not ended yet.
+    /// Stopped or replaced plugin instances whose threads or processes haven't exited yet.
     ending: Vec<InstanceHandle>,
 }
 
@@ -38,9 +38,10 @@ enum InstanceState {
     Waiting { due: Instant },
     /// Runs until it exits.
     Running { plugin: InstanceHandle, callbacks: Arc<InstanceCallbacks> },
-    /// Ends, and is then replaced by a new start. The new start happens at `until` at the latest.
+    /// Has been asked to stop so that it can be replaced. The replacement starts when it exits, or at
+    /// `until`.
     Stopping { plugin: InstanceHandle, until: Instant },
-    /// Is not started again, except by a reload.
+    /// Stays stopped, unless a reload revives it.
     Ended { given_up: bool },
 }
 
@@ -51,7 +52,7 @@ impl SupervisedInstance {
         Self { spec, restarts, state: InstanceState::Waiting { due: now }, start: 0, ending: Vec::new() }
     }
 
-    /// Returns when the instance has to be started.
+    /// Returns when the instance is next due to start.
     pub(crate) fn due(&self) -> Option<Instant> {
         match self.state {
             InstanceState::Waiting { due } => Some(due),
@@ -60,12 +61,12 @@ impl SupervisedInstance {
         }
     }
 
-    /// Whether events of this start are handled.
+    /// Whether this is the running start, whose events count.
     pub(crate) fn is_current(&self, start: u64) -> bool {
         self.start == start && matches!(self.state, InstanceState::Running { .. })
     }
 
-    /// Whether this start has not ended yet.
+    /// Whether this start has yet to exit.
     pub(crate) fn is_live(&self, start: u64) -> bool {
         self.start == start && self.is_running()
     }
@@ -75,7 +76,7 @@ impl SupervisedInstance {
         matches!(self.state, InstanceState::Running { .. } | InstanceState::Stopping { .. })
     }
 
-    /// Whether the instance is not restarted any more, because it failed too often.
+    /// Whether we have stopped restarting the instance because it failed too often.
     pub(crate) fn has_given_up(&self) -> bool {
         matches!(self.state, InstanceState::Ended { given_up: true })
     }
@@ -90,27 +91,30 @@ impl SupervisedInstance {
         }
     }
 
-    /// Starts the plugin. No other start has the same number.
+    /// Starts the plugin. `start` is a serial number that no other start has.
     pub(crate) fn start(&mut self, ctx: &Context, start: u64, now: Instant) -> Result<(), ExitReason> {
         if matches!(self.state, InstanceState::Stopping { .. }) {
             warn!(instance = self.spec.label(), "instance did not stop in time; starting its replacement");
         }
+
         self.replace_state(InstanceState::Waiting { due: now });
         self.start = start;
         self.restarts.started(now);
+
         let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.start, ctx));
-        let mut start =
+        let mut args =
             InstanceArgs::new(self.spec.kind, &self.spec.name, self.spec.config.clone(), &self.spec.label());
-        start.local = ctx.local_node.local().clone();
-        start.log_level = LevelFilter::current();
-        let plugin = self.spec.plugin.start(&start, Arc::clone(&callbacks) as _);
+        args.local = ctx.local_node.local().clone();
+        args.log_level = LevelFilter::current();
+
+        let plugin = self.spec.plugin.start(&args, Arc::clone(&callbacks) as _);
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
         self.state = InstanceState::Running { plugin, callbacks };
         Ok(())
     }
 
-    /// Handles the exit of the plugin, or a failed start. Returns whether the instance is started again.
+    /// Handles the plugin's exit or a failed start, and decides whether to restart it.
     pub(crate) fn on_exit(&mut self, exit: &ExitReason, now: Instant, random: f64) -> RestartDecision {
         let decision = self.restarts.on_exit(exit, now, random);
         let state = match decision {
@@ -122,7 +126,7 @@ impl SupervisedInstance {
         decision
     }
 
-    /// Requests that the plugin ends. Its exit is reported later.
+    /// Asks the plugin to stop. Its exit is reported later.
     pub(crate) fn stop(&mut self, reason: StopReason, within: Duration) {
         match &self.state {
             InstanceState::Running { plugin, .. } => plugin.stop(reason, within),
@@ -133,19 +137,19 @@ impl SupervisedInstance {
         }
     }
 
-    /// Stops waiting for the plugin to end.
+    /// Stops waiting for the plugin to exit.
     pub(crate) fn detach(&mut self) {
         self.replace_state(InstanceState::Ended { given_up: false });
     }
 
-    /// Replaces the instance by another one, which starts when this one has ended.
+    /// Replaces the instance with another, which starts once this one has exited.
     pub(crate) fn replace(&mut self, spec: InstanceSpec, policy: RestartPolicy, now: Instant) {
         self.spec = spec;
         self.restarts = RestartTracker::new(policy, now);
         self.restart(now);
     }
 
-    /// Stops the plugin, and starts it again when it has ended. This does not count as a failure.
+    /// Stops the plugin, and starts it again once it has exited. This doesn't count as a failure.
     pub(crate) fn restart(&mut self, now: Instant) {
         self.state = match std::mem::replace(&mut self.state, InstanceState::Waiting { due: now }) {
             InstanceState::Running { plugin, .. } => {
@@ -192,14 +196,14 @@ impl SupervisedInstance {
         self.reap();
     }
 
-    /// Frees the plugin instances that have ended.
+    /// Frees the plugin instances that have exited.
     fn reap(&mut self) {
         let ending = std::mem::take(&mut self.ending);
         self.ending = ending.into_iter().filter_map(|plugin| plugin.try_destroy().err()).collect();
     }
 }
 
-/// Returns the health of a topology after its strategy has exited, with the reason.
+/// Returns a topology's health after its strategy has exited, and the reason.
 pub(crate) fn health_for_exit(
     exit: &ExitReason,
     decision: &RestartDecision,

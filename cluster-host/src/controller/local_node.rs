@@ -1,7 +1,7 @@
-//! Tracks the local node: its identity, and whether it is running.
+//! Tracks the local node's identity, and whether it's running.
 //!
-//! Connectors that attach to the local node report both. Without such a connector the node is the one of the
-//! configuration, and it runs as long as the daemon does, or as long as it passes its check.
+//! A connector that attaches to the local node reports both. Without one, the node is whatever the
+//! configuration describes, and it's up for as long as the daemon runs and its check passes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,14 +22,14 @@ use tracing::{info, warn};
 use super::check::{Application, CheckEvent, CheckResult, Draining};
 use crate::config::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag};
 
-/// Why a change of the local node was refused. Nothing has changed then.
+/// Why an update of the local node was refused. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
-    /// The name of the local node is not known.
+    /// The local node's name isn't known.
     #[error("the daemon has no local node; set `name` in [node]")]
     NoNode,
-    /// The change is not valid, or would make the node too large. The message contains the fix.
+    /// The update is invalid, or would make the node too large. The message includes the fix.
     #[error("{0}")]
     Invalid(String),
     /// The host has stopped.
@@ -40,36 +40,37 @@ pub enum UpdateError {
 #[derive(Debug, Clone)]
 pub(crate) struct LocalNodeTracker {
     local: LocalNode,
-    /// Last report of each connector that attaches to the node.
+    /// The latest report from each connector that attaches to the node.
     reports: BTreeMap<ConnectorId, LocalReport>,
-    /// Attributes of the configuration, and their changes at run time.
+    /// The attributes from the config file.
     configured: BTreeMap<String, String>,
+    /// Attributes changed at run time. `None` removes a configured one.
     overrides: BTreeMap<String, Option<String>>,
     check: CheckState,
-    /// Whether the application is a process of its own that neither started the daemon nor embeds it.
+    /// Whether the application is a separate process that neither started nor embeds the daemon.
     is_sidecar: bool,
     /// Whether the process that started the daemon has stopped sending keep-alives.
     is_parent_frozen: bool,
     run: Run,
-    /// Whether the daemon has announced that the node leaves.
+    /// Whether the daemon has announced that the node is leaving.
     has_left: bool,
-    /// Number of requests to drain so far.
+    /// How many drains have been requested so far.
     drains: u64,
-    /// Why an operator holds the node drained, even across restarts.
+    /// The operator's reason for holding the node drained, even across restarts.
     hold: Option<String>,
-    /// Sockets with which the draining application listens.
+    /// The sockets that the draining application listens on.
     sockets: BTreeSet<u64>,
     roles: BTreeMap<String, RoleState>,
-    /// Connectors that attach to the node, and have not reported it yet.
+    /// Connectors that attach to the node, but haven't reported on it yet.
     awaited: BTreeSet<ConnectorId>,
 }
 
-/// Course of the current start of the application. A drain belongs to one start, unless it is held.
+/// Where the application is in its current run. A drain only lasts for one run, unless it's held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Run {
     /// No check or connector has shown the application yet. Its first start leads to `Running`.
     Unseen,
-    /// Its end leads to `Ended`.
+    /// Its exit leads to `Ended`.
     Running,
     /// Its next start leads to `Running`, and ends the drain.
     Ended,
@@ -77,8 +78,8 @@ enum Run {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RoleState {
-    /// The node had the role before the daemon restarted. The other daemons keep their last description until the first
-    /// result of the check, so the role is neither lost nor claimed without evidence.
+    /// The node had the role before the daemon restarted. Other daemons keep their last description until the
+    /// check has a result, so the role is neither lost nor claimed without evidence.
     Awaited,
     Held,
     Lacking,
@@ -87,8 +88,8 @@ enum RoleState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CheckState {
     Unconfigured,
-    /// The check has no result yet. If the node was up before a restart of the daemon, it is shown as up
-    /// until then.
+    /// The check has no result yet. Until it does, a node that was up before the daemon restarted is still
+    /// shown as up.
     Pending {
         was_up: bool,
     },
@@ -96,7 +97,7 @@ enum CheckState {
 }
 
 impl LocalNodeTracker {
-    /// Creates a tracker for the node of the configuration.
+    /// Creates a tracker for the configured node.
     pub(crate) fn new(local: LocalNode) -> Self {
         Self {
             configured: local.attributes.clone(),
@@ -116,10 +117,11 @@ impl LocalNodeTracker {
         }
     }
 
-    /// Continues with what the node had before the daemon restarted. After a reboot, only a hold is left.
+    /// Picks up where the node was before the daemon restarted. Only a hold survives a reboot.
     pub(crate) fn restore(&mut self, saved: &Member, is_same_boot: bool) {
         self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
         self.local.leaving = self.hold.is_some();
+
         if is_same_boot {
             let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
             self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
@@ -147,18 +149,19 @@ impl LocalNodeTracker {
         self.is_parent_frozen = is_frozen;
     }
 
-    /// Withholds the node from the other nodes until its check has a result.
+    /// Keeps the node from being announced until its check has a result.
     pub(crate) fn await_check(&mut self, was_up: bool) {
         self.check = CheckState::Pending { was_up };
         self.refresh();
     }
 
+    /// Handles an event from the checker. `is_configured` is false if it only runs to watch the sockets.
     pub(super) fn handle_check(&mut self, event: CheckEvent, is_configured: bool) {
         match event {
             // Without a configured check, the checker only watches the sockets.
             CheckEvent::Result(_) if !is_configured => {}
             CheckEvent::Result(result) => self.check = CheckState::Done(result),
-            // A connector has better evidence of a new start: the incarnation.
+            // A connector has better evidence of a restart: the incarnation.
             _ if self.is_expected() => {}
             CheckEvent::Sockets(sockets) => self.sockets = sockets,
             CheckEvent::Ended => self.handle_end(),
@@ -167,8 +170,8 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    /// Handles another check in the configuration. Until it has passed, its failure may be a wrong option, and
-    /// so does not show the end of the application.
+    /// Handles a changed check. Until the new one has passed, a failure may just be a wrong option, so it
+    /// doesn't prove that the application exited.
     pub(super) fn replace_check(&mut self) {
         if self.run == Run::Running
             && !self.is_expected()
@@ -207,6 +210,7 @@ impl LocalNodeTracker {
     }
 
     fn handle_start(&mut self, ends: Draining) {
+        // Only the drain that was requested before this start ends. A newer request is meant for the new run.
         if self.run == Run::Ended && ends.is_some() && ends == self.draining() && self.hold.is_none() {
             info!("the application has started again, which ends its drain");
             self.local.leaving = false;
@@ -214,7 +218,7 @@ impl LocalNodeTracker {
         self.run = Run::Running;
     }
 
-    /// Records that the node leaves, if the next daemon could otherwise continue this incarnation.
+    /// Records that the node is leaving, in case the next daemon would otherwise resume this incarnation.
     pub(super) fn leave(&mut self) {
         self.has_left = self.is_sidecar && self.outlives_daemon();
     }
@@ -233,15 +237,17 @@ impl LocalNodeTracker {
         self.local.leaving.then_some(self.drains)
     }
 
-    /// Returns what a new check has to know.
+    /// Returns what a new check needs to know.
     pub(super) fn application(&self) -> Application {
         let has_passed = !matches!(self.check, CheckState::Pending { .. } | CheckState::Done(Err(_)));
         Application { has_passed, draining: self.draining(), sockets: self.sockets.clone() }
     }
 
-    /// Applies a change at run time.
+    /// Applies an update from the API, either completely or not at all.
     pub(crate) fn update(&mut self, update: NodeUpdate) -> Result<(), UpdateError> {
         self.local.name.as_ref().ok_or(UpdateError::NoNode)?;
+
+        // Work on a copy, so that a refusal leaves nothing to undo.
         let mut next = self.clone();
         for (key, value) in update.attributes {
             if let Some(error) = attribute_error(&key, value.as_deref().unwrap_or_default()) {
@@ -276,7 +282,8 @@ impl LocalNodeTracker {
         }
         next.refresh();
 
-        // The configuration may have more, if nothing sends it in a datagram.
+        // A configured node may already exceed the limit, if nothing sends it in a datagram. It just can't
+        // grow.
         let bytes = next.largest_description_bytes();
         let count = next.local.attributes.len();
         if bytes > DESCRIPTION_BYTES_MAX.max(self.largest_description_bytes()) || count > ATTRIBUTES_MAX {
@@ -285,6 +292,7 @@ impl LocalNodeTracker {
                  {ATTRIBUTES_MAX} and {DESCRIPTION_BYTES_MAX}; remove or shorten attributes"
             )));
         }
+
         *self = next;
         Ok(())
     }
@@ -296,7 +304,7 @@ impl LocalNodeTracker {
         description_bytes(&local)
     }
 
-    /// Adds a connector that attaches to the node. The node is down until this connector reports it.
+    /// Adds a connector that attaches to the node. The node counts as down until the connector reports it.
     pub(crate) fn await_connector(&mut self, id: ConnectorId, connector: &str) {
         let reason = format!("connector {connector} has not attached to it yet");
         self.reports.insert(id, LocalReport::Down(reason.into()));
@@ -304,7 +312,7 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    /// Whether a connector reports the state of the node.
+    /// Whether a connector is responsible for reporting the node's state.
     pub(crate) fn is_expected(&self) -> bool {
         !self.reports.is_empty()
     }
@@ -314,27 +322,28 @@ impl LocalNodeTracker {
         self.local.name.is_none() && !self.is_expected()
     }
 
-    /// Removes a connector with its report.
+    /// Removes a connector, along with its report.
     pub(crate) fn remove_connector(&mut self, id: ConnectorId) {
         self.reports.remove(&id);
         self.awaited.remove(&id);
         self.refresh();
     }
 
-    /// Changes the addresses and attributes of the node.
+    /// Sets the node's configured addresses and attributes.
     pub(crate) fn set_attributes(&mut self, addresses: &[String], attributes: &BTreeMap<String, String>) {
         addresses.clone_into(&mut self.local.addresses);
         self.configured.clone_from(attributes);
         self.refresh();
+
         let configured = self.local.clone().with_attributes(attributes.clone());
         if self.largest_description_bytes() > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
-            // A description that does not fit in a datagram would also withhold the check from the other
-            // nodes.
+            // If the description doesn't fit in a datagram, the other nodes wouldn't hear about the check
+            // either.
             let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
             warn!(
                 ?keys,
                 bytes_max = DESCRIPTION_BYTES_MAX,
-                "attributes of the run time are dropped: the node is too large"
+                "node is too large; dropping the attributes that were set at run time"
             );
             self.refresh();
         }
@@ -350,13 +359,14 @@ impl LocalNodeTracker {
         self.local.monitored = monitored;
     }
 
-    /// Handles the report of a connector. Reports of connectors that do not attach to the node are ignored.
+    /// Handles a connector's report. Connectors that don't attach to the node are ignored.
     pub(crate) fn on_report(&mut self, id: ConnectorId, report: LocalReport) {
         let Some(last) = self.reports.get_mut(&id) else {
             return;
         };
         *last = report;
         self.awaited.remove(&id);
+
         // If several connectors report the node, the first one decides its name and incarnation.
         let up = self.reports.values().find_map(|report| match report {
             LocalReport::Up(identity) => Some(identity.clone()),
@@ -364,13 +374,14 @@ impl LocalNodeTracker {
         });
         if let Some(LocalIdentity { name, incarnation, .. }) = up {
             self.local.name = Some(name);
-            // The incarnation belongs to the node. So a restart of the daemon causes no event at other nodes.
-            if incarnation != 0 && std::mem::replace(&mut self.local.incarnation, incarnation) != incarnation
-            {
+            // The incarnation belongs to the node, so restarting the daemon causes no events on other nodes.
+            // Zero means that the connector doesn't know it.
+            if incarnation != 0 && incarnation != self.local.incarnation {
+                self.local.incarnation = incarnation;
                 self.handle_end();
                 self.handle_start(self.draining());
             } else {
-                // Only the connector had lost the node.
+                // The node kept running, and the connector had merely lost sight of it.
                 self.run = Run::Running;
             }
         } else {
@@ -389,12 +400,13 @@ impl LocalNodeTracker {
         Some(self.local.description()?.with_incarnation(self.local.incarnation))
     }
 
-    /// Returns the local node for the failure detector, once its name and the result of its check are known.
+    /// Returns the failure detector's view of the local node, once its name and its check result are known.
     pub(super) fn description(&self) -> Option<Description> {
-        // Before the first report of a connector, the incarnation of the node is unknown.
         if self.is_pending() {
             return None;
         }
+
+        // Until a connector has reported, the node's incarnation is unknown, so leave it out.
         let node =
             if self.awaited.is_empty() || self.is_up() { self.node()? } else { self.local.description()? };
         let node = if self.local.present { node } else { node.with_not_ready() };
@@ -411,6 +423,8 @@ impl LocalNodeTracker {
         if self.is_frozen() {
             return Some(ReasonCode::Frozen.because("it does not answer its daemon"));
         }
+
+        // One connector that sees the node outweighs any that don't.
         let of_connectors = self.reports.values().find_map(|report| match report {
             LocalReport::Down(reason) => Some(reason.clone()),
             _ => None,
@@ -418,6 +432,7 @@ impl LocalNodeTracker {
         if of_connectors.is_some() && !self.is_up() {
             return of_connectors;
         }
+
         match &self.check {
             CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
             CheckState::Done(result) => result.clone().err(),
@@ -425,12 +440,12 @@ impl LocalNodeTracker {
         }
     }
 
-    /// Returns the reason with which strategies are stopped when the daemon ends. The node leaves if it ends
-    /// with the daemon, is about to end, or fails its check.
+    /// Returns the reason to give strategies when the daemon exits. The node leaves if it exits with the
+    /// daemon, is about to exit, or is failing its check.
     pub(crate) fn stop_reason(&self) -> StopReason {
         let ends_with_daemon = self.local.present && !self.outlives_daemon();
-        // A held node stays visible with its reason. One with lasting connections would lose them by leaving, and makes
-        // no new ones while it drains.
+        // A held node stays visible, with its reason. A node whose connections outlive the daemon would lose
+        // them by leaving, and makes no new ones while it drains anyway.
         let is_about_to_end = self.local.leaving && self.hold.is_none() && !self.has_lasting_connections();
         if ends_with_daemon || is_about_to_end || self.local.failure.is_some() {
             StopReason::Leave
@@ -439,7 +454,7 @@ impl LocalNodeTracker {
         }
     }
 
-    /// Whether the application runs on without the daemon.
+    /// Whether the application keeps running without the daemon.
     fn outlives_daemon(&self) -> bool {
         self.is_checked_sidecar() || self.has_lasting_connections()
     }
@@ -450,7 +465,7 @@ impl LocalNodeTracker {
             .any(|report| matches!(report, LocalReport::Up(identity) if identity.outlives_host))
     }
 
-    /// Whether a check shows that the application is a process of its own.
+    /// Whether the application is a separate process that a check keeps track of.
     fn is_checked_sidecar(&self) -> bool {
         self.is_sidecar && (self.check != CheckState::Unconfigured || !self.roles.is_empty())
     }
@@ -464,7 +479,7 @@ impl LocalNodeTracker {
         self.roles.values().any(|state| *state == RoleState::Awaited)
     }
 
-    /// Derives the fields of the local node that have several sources.
+    /// Recomputes the fields of the local node that depend on several inputs.
     fn refresh(&mut self) {
         if !self.local.leaving {
             self.sockets.clear();
@@ -474,6 +489,8 @@ impl LocalNodeTracker {
             CheckState::Done(Err(reason)) => Some(reason.message().to_owned()),
             _ => None,
         };
+
+        // A removal is only worth remembering while it hides a configured attribute.
         self.overrides.retain(|key, value| value.is_some() || self.configured.contains_key(key));
         let kept = self.configured.iter().filter(|(key, _)| !self.overrides.contains_key(*key));
         let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
@@ -508,8 +525,8 @@ fn roles_attribute<'a>(roles: impl Iterator<Item = &'a String>) -> Option<(Strin
     (!list.is_empty()).then(|| (ROLES_ATTRIBUTE.to_owned(), list))
 }
 
-/// Returns the incarnation of a node that starts at this time. It grows with each start, as far as the clock
-/// is right.
+/// Returns the incarnation for a node that starts at this time. It grows with each start, provided that the
+/// clock is right.
 pub(crate) fn incarnation_at(wall: SystemTime) -> u64 {
     let millis = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     u64::try_from(millis).unwrap_or(u64::MAX)

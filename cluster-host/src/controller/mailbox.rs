@@ -1,7 +1,7 @@
-//! Queue of plugin events that wait for the controller.
+//! The queue of plugin events waiting for the controller.
 //!
-//! Plugins call from their own threads and never wait. Reports keep their order and none replaces another
-//! one: even a complete list does not repeat that a node has left.
+//! Plugins call in from their own threads, and never block. Reports stay in order, and none supersedes
+//! another: even a complete list doesn't repeat that a node has left.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -14,41 +14,41 @@ use tokio::sync::Notify;
 
 use super::{restart::ExitReason, spec::EventSource};
 
-/// Nodes in the reports that may wait for one topology. A report that does not fit is refused, except the
-/// first one.
+/// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
+/// only one.
 pub(crate) const PENDING_NODES_MAX: usize = 200_000;
-/// Other events that may wait. If there are more, changes of connections are dropped.
+/// How many other events may wait. Beyond that, connection changes are dropped.
 pub(crate) const PENDING_EVENTS_MAX: usize = 200_000;
 
-/// Event of an instance. Reports of nodes have a queue of their own.
+/// An event from an instance. Node reports have their own queue.
 #[derive(Debug)]
 pub(crate) enum InstanceEvent {
     Health(Health, Option<Reason>),
     Connector(ConnectorInput),
-    /// State of the local node.
+    /// The local node's state.
     Local(LocalReport),
-    /// The plugin process cannot continue, although it has not failed.
+    /// The plugin process has to be restarted, although it hasn't failed.
     NeedsRestart(Reason),
     Exited(ExitReason),
 }
 
-/// Reports and events that wait for the controller.
+/// The reports and events waiting for the controller.
 #[derive(Debug, Default)]
 pub(crate) struct Mailbox {
     queue: Mutex<Drained>,
     notify: Notify,
 }
 
-/// Content of the mailbox. Reports are handled before events.
+/// The mailbox's contents. Reports are handled before events.
 #[derive(Debug, Default)]
 pub(crate) struct Drained {
     pub(crate) reports: BTreeMap<TopologyName, PendingReports>,
     pub(crate) events: VecDeque<(EventSource, InstanceEvent)>,
-    /// Number of dropped changes of connections.
+    /// How many connection changes were dropped.
     pub(crate) dropped: u64,
 }
 
-/// Reports of one start of a strategy.
+/// The reports from one start of a strategy.
 #[derive(Debug)]
 pub(crate) struct PendingReports {
     pub(crate) start: u64,
@@ -71,12 +71,15 @@ impl Mailbox {
         let mut queue = self.lock();
         let new = || PendingReports { start, reports: Vec::new(), nodes: 0 };
         let pending = queue.reports.entry(topology.clone()).or_insert_with(new);
+
+        // Only the latest start counts, and an instance that is being replaced can still report.
         if pending.start > start {
             return Ok(());
         }
         if pending.start < start {
             *pending = new();
         }
+
         let nodes = match &report {
             Report::Reset(view) => view.nodes.len(),
             Report::Apply(changes) => changes.upserts.len() + changes.removals.len() + changes.silent.len(),
@@ -85,6 +88,7 @@ impl Mailbox {
         if nodes > PENDING_NODES_MAX && !pending.reports.is_empty() {
             return Err(MailboxFull);
         }
+
         pending.nodes = nodes;
         pending.reports.push(report);
         drop(queue);
@@ -95,6 +99,9 @@ impl Mailbox {
     /// Adds an event.
     pub(crate) fn push(&self, source: EventSource, event: InstanceEvent) {
         let mut queue = self.lock();
+
+        // The next list of connections makes up for these. Nothing would repeat an exit or a completed
+        // operation.
         let can_be_dropped = matches!(
             event,
             InstanceEvent::Connector(ConnectorInput::Changed { .. } | ConnectorInput::Listed { .. })
@@ -108,12 +115,12 @@ impl Mailbox {
         self.notify.notify_one();
     }
 
-    /// Takes everything that waits.
+    /// Takes everything that's waiting.
     pub(crate) fn drain(&self) -> Drained {
         std::mem::take(&mut *self.lock())
     }
 
-    /// Returns when something was added since the last [`Mailbox::drain`].
+    /// Waits until something has been added since the last [`Mailbox::drain`].
     pub(crate) async fn notified(&self) {
         self.notify.notified().await;
     }

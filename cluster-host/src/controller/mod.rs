@@ -1,5 +1,5 @@
-//! The controller owns the membership. It handles plugin events, time-outs and commands one after the other,
-//! and carries out what follows: operations of connectors, and events in the log.
+//! The controller owns the membership. It handles plugin events, timeouts and commands one at a time, and
+//! carries out the results: operations for the connectors, and events for the log.
 //!
 //! ```text
 //! plugins ──► callbacks ──► mailbox ──► Controller ──► Membership ──► operations ──► connectors
@@ -75,18 +75,18 @@ use crate::{
     state::{EventWriter, Sources},
 };
 
-/// Explanation for a daemon that reaches no other member.
+/// Advice for a daemon that can't reach any other member.
 pub(crate) const ISOLATED_HELP: &str =
     "no other member answers, so this machine may be cut off, or is the last survivor; check its network";
 
-/// Shortest time between two readings of this machine's addresses.
+/// The shortest time between two reads of this machine's addresses.
 const LOCAL_HOSTS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Requests to the controller. Each is answered through its channel.
+/// A request to the controller. Those that need an answer carry a channel for it.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Checks that the controller responds. Returns the revision of the last event, which may not be on disk
-    /// yet.
+    /// Checks that the controller is responsive. Returns the latest event's revision, which may not be on
+    /// disk yet.
     Ping(oneshot::Sender<u64>),
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     /// Returns the versions of the daemons that the failure detector reaches.
@@ -109,18 +109,18 @@ pub(crate) enum Command {
     Apply(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
 }
 
-/// Way in which the daemon ends.
+/// How the daemon shuts down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// The node leaves if it ends with the daemon, is about to end, or fails a last check.
+    /// The node leaves if it exits with the daemon, is about to exit, or fails a final check.
     Daemon,
-    /// The node leaves in any case.
+    /// The node leaves no matter what.
     Leave,
     /// Nothing is announced.
     Restart,
 }
 
-/// Task that owns the membership and runs the plugins.
+/// The task that owns the membership and runs the plugins.
 #[derive(Debug)]
 pub(crate) struct Controller {
     membership: Membership,
@@ -135,8 +135,7 @@ pub(crate) struct Controller {
     role_checker: Option<RoleChecker>,
     /// When to read this machine's addresses again.
     local_hosts_due: Option<Instant>,
-    /// Instances that are stopping and are not restarted, each with the time when the controller stops
-    /// waiting for it.
+    /// Instances that are stopping for good, each with the time when we stop waiting for it.
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
@@ -144,7 +143,7 @@ pub(crate) struct Controller {
     is_announced: bool,
     /// Whether the daemon was isolated when the events were last published.
     is_isolated: bool,
-    /// Number of starts of all instances.
+    /// The total number of instance starts, which gives each start its serial number.
     starts: u64,
 }
 
@@ -191,13 +190,15 @@ impl Controller {
             Stop::Leave => StopReason::Leave,
             Stop::Daemon => self.stop_reason(&mut commands).await,
         };
-        // The detector does not run from here on. With its port closed, it does not appear to be frozen.
+
+        // The detector doesn't run from here on. Close its port, so that we don't look frozen to the others.
         let mut detector = self.detector.take();
         if let Some(detector) = &mut detector {
             detector.save_peers().await;
         }
+
         if reason == StopReason::Leave {
-            // Strategies that only list nodes have no leave message.
+            // Strategies that only list nodes have no leave message, so the detector sends one.
             if let (Some(mut detector), Some(mut local)) = (detector, self.ctx.local_node.description()) {
                 local.node = local.node.with_left();
                 detector.set_local(local);
@@ -209,13 +210,14 @@ impl Controller {
         } else {
             drop(detector);
         }
+
         self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
         self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
         self.events.close().await;
         self.hooks.stop().await;
     }
 
-    /// Handles all inputs until a future is ready.
+    /// Handles all inputs until `end` is ready.
     async fn run_until(
         &mut self,
         commands: &mut mpsc::Receiver<Command>,
@@ -225,6 +227,7 @@ impl Controller {
         loop {
             self.start_due();
             self.flush_outputs();
+
             let due = self.next_due();
             tokio::select! {
                 stop = &mut end => return stop,
@@ -244,7 +247,7 @@ impl Controller {
         }
     }
 
-    /// Decides whether the node leaves with the daemon. If nothing else shows that, it is checked once more.
+    /// Decides whether the node leaves with the daemon. If nothing else settles that, a final check does.
     async fn stop_reason(&mut self, commands: &mut mpsc::Receiver<Command>) -> StopReason {
         let leaves = |it: &Self| {
             it.membership.is_terminating() || it.ctx.local_node.stop_reason() == StopReason::Leave
@@ -253,24 +256,29 @@ impl Controller {
         if !leaves(self)
             && let Some(config) = self.checker.take().map(|checker| checker.config)
         {
+            // Keep serving while the check runs, so that the daemon still answers pings and commands.
             let check = async { if passes_last_check(&config).await { Stop::Restart } else { Stop::Leave } };
             stop = self.run_until(commands, pin!(check)).await;
         }
+
         if stop == Stop::Leave || leaves(self) { StopReason::Leave } else { StopReason::Restart }
     }
 
-    /// Restores the members from before the restart. Call it after the configuration was applied, and before
+    /// Restores the members from before the restart. Call this after applying the configuration, and before
     /// the first instance starts.
     pub(crate) fn restore(&mut self, desired: &DesiredState, restored: &Sources) {
         let now = clock::now();
         let sources = &desired.sources();
         self.update_local_hosts(now);
         self.membership.restore(restored.keys(), self.ctx.local_node.is_expected(), now);
+
+        // A topology's source may have been changed while the daemon was down.
         for (topology, source) in restored {
-            if sources.get(topology).is_some_and(|now| now != source) {
+            if sources.get(topology).is_some_and(|current| current != source) {
                 self.membership.replace_source(topology, now);
             }
         }
+
         if let (Some(detector), Some(directory)) = (&mut self.detector, self.events.directory()) {
             for topology in detector.restore_peers(directory) {
                 // The machine may have moved to another cluster, which its old members would merge with theirs.
@@ -278,6 +286,7 @@ impl Controller {
                 self.membership.clear_topology(&topology, now);
             }
         }
+
         self.events.set_sources(sources);
         self.events.publish_restored(self.membership.snapshot());
     }
@@ -301,6 +310,7 @@ impl Controller {
         self.membership.handle_timeout(now);
         self.events.handle_timeout(now.instant);
         self.remove_due();
+
         let late = self.stopping.extract_if(.., |(_, until)| *until <= now.instant);
         for (instance, _) in late {
             warn!(
@@ -310,13 +320,14 @@ impl Controller {
         }
     }
 
-    /// Starts the instances that are due. Connectors start first, because they are needed as soon as a node
-    /// is known.
+    /// Starts the instances that are due.
     fn start_due(&mut self) {
         let now = clock::now();
         let is_due =
             |instance: &&mut SupervisedInstance| instance.due().is_some_and(|due| due <= now.instant);
         let mut failed = Vec::new();
+
+        // Connectors sort last but start first, because they're needed as soon as a node is known.
         for instance in self.instances.values_mut().rev().filter(is_due) {
             self.starts = self.starts.saturating_add(1);
             let started = instance.start(&self.ctx, self.starts, now.instant);
@@ -333,12 +344,13 @@ impl Controller {
                 (id, Err(exit)) => failed.push((id.clone(), exit)),
             }
         }
+
         for (id, exit) in failed {
             self.on_exit(&id, &exit);
         }
     }
 
-    /// Handles everything that waited in the mailbox.
+    /// Handles everything that was waiting in the mailbox.
     fn drain_mailbox(&mut self, drained: Drained) {
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
@@ -347,34 +359,43 @@ impl Controller {
                     if let Some(detector) = &mut self.detector {
                         detector.handle_report(&topology, &mut report);
                     }
-                    // The status of the topology shows why nodes were refused.
+                    // The topology's status explains why any nodes were refused.
                     let refused = self.membership.handle_report(&topology, report, clock::now());
                     self.ctx.status.record_view(&topology, refused == Ok(0));
                 }
             }
         }
+
         for (EventSource { instance: id, start }, event) in drained.events {
             let has_exited = matches!(event, InstanceEvent::Exited(_));
             match self.instances.get_mut(&id) {
                 Some(instance) if instance.is_current(start) => self.on_instance_event(&id, event),
+                // An instance that is being replaced has exited, so its successor can start early.
                 Some(instance) if has_exited && instance.is_live(start) => {
                     instance.on_replaced_exit(clock::now().instant);
                 }
+                // An instance that a reload removed.
                 _ if has_exited => self.stopping.retain(|(instance, _)| !instance.is_live(start)),
-                // An event of an earlier start.
+                // A late event from an earlier start.
                 _ => {}
             }
         }
+
+        // One of these reports may be what a pending removal was waiting for.
         self.remove_due();
         if drained.dropped > 0 {
-            warn!(dropped = drained.dropped, "changes of connections dropped: connectors report too many");
+            warn!(
+                dropped = drained.dropped,
+                "connectors report too many connection changes; some were dropped"
+            );
         }
     }
 
     fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent) {
         let now = clock::now();
         match (id, event) {
-            // A strategy reports `Starting` if only its counters have changed.
+            // A strategy reports `Starting` if only its counters have changed. The other two events only make
+            // sense for connectors.
             (
                 InstanceId::Strategy(_),
                 InstanceEvent::Health(Health::Starting, _)
@@ -435,23 +456,24 @@ impl Controller {
         self.publish_local_node(clock::now());
     }
 
-    /// Handles the report of a connector about the local node.
+    /// Handles a connector's report about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport) {
         let now = clock::now();
         self.ctx.local_node.on_report(connector, report);
         self.publish_local_node(now);
     }
 
-    /// Updates the membership and the plugins if the local node has changed.
+    /// Passes any change of the local node on to the membership, the plugins and the failure detector.
     fn publish_local_node(&mut self, now: Now) {
         let tracker = &self.ctx.local_node;
         self.membership.set_local_state(tracker.state());
         if let Some(checker) = &self.checker {
             checker.set_draining(tracker.draining());
         }
+
         let presence = tracker.absence().map_or(Ok(()), Err);
-        // A node that ended is shown as down before its description changes. A node that started is shown as
-        // up after that. So the description always belongs to the state that is shown.
+        // A node goes down before its description changes, and comes up only afterwards. That way, the
+        // description always matches the state that is shown.
         if presence.is_err() {
             self.membership.set_presence(presence.clone(), now);
         }
@@ -469,6 +491,7 @@ impl Controller {
         if presence.is_ok() {
             self.membership.set_presence(presence, now);
         }
+
         match (&mut self.detector, tracker.description()) {
             (Some(detector), Some(local)) => detector.set_local(local),
             (Some(detector), None) if tracker.is_watcher() => detector.set_watcher(),
@@ -476,15 +499,18 @@ impl Controller {
         }
     }
 
-    /// Handles the exit of an instance, or a failed start.
+    /// Handles an instance's exit, or a failed start.
     fn on_exit(&mut self, id: &InstanceId, exit: &ExitReason) {
         let now = clock::now();
         let random = self.random.f64();
         let Some(instance) = self.instances.get_mut(id) else {
             return;
         };
+
         let decision = instance.on_exit(exit, now.instant, random);
         let (health, reason) = health_for_exit(exit, &decision, now.instant);
+        debug!(instance = instance.spec.label(), %reason, "instance exited");
+
         match id {
             InstanceId::Strategy(topology) => {
                 if matches!(decision, RestartDecision::RestartAt(_)) {
@@ -498,8 +524,9 @@ impl Controller {
             }
             InstanceId::Connector(connector) => {
                 self.ctx.meters.connector_restarted(&instance.spec.name);
-                let down =
-                    LocalReport::Down(reason.clone().context("the connector of the node does not run"));
+
+                // If this connector was our view of the local node, we can't vouch for the node any more.
+                let down = LocalReport::Down(reason.clone().context("the node's connector is not running"));
                 self.membership.handle_connector(*connector, ConnectorInput::Stopped { reason }, now);
                 self.on_local_report(*connector, down);
             }
@@ -570,6 +597,7 @@ impl Controller {
     fn update_node(&mut self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
         self.ctx.local_node.update(update)?;
         self.publish_local_node(clock::now());
+
         let snapshot = self.membership.snapshot();
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
         Ok(UpdatedNode {
@@ -578,10 +606,11 @@ impl Controller {
         })
     }
 
-    /// Removes a node that is gone, here and at the other daemons.
+    /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
     fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
         let now = clock::now();
         self.membership.explain(name, now)?;
+
         let topologies = self.membership.forget(name, now);
         if !topologies.is_empty()
             && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
@@ -589,18 +618,21 @@ impl Controller {
             detector.announce_forget(name);
         }
 
+        // A source that still lists the node keeps it around, and the operator needs to know which.
         let after = self.membership.explain(name, now);
         let reported_by = after.into_iter().flat_map(|after| after.reported_by).map(|report| report.topology);
         Some(Forgotten { name: name.clone(), removed_from: topologies, reported_by: reported_by.collect() })
     }
 
-    /// Carries out the effects of the membership and publishes its events, until there are none left.
+    /// Carries out the membership's effects until there are none left, and then publishes its events.
     pub(crate) fn flush_outputs(&mut self) {
         self.update_local_hosts(clock::now());
         self.ctx.local_node.set_monitored(self.membership.is_monitored());
         if self.published_local != *self.ctx.local_node.local() {
             self.publish_local_node(clock::now());
         }
+
+        // An operation that fails on the spot can lead to further effects.
         loop {
             let effects = self.membership.take_effects();
             if effects.is_empty() {
@@ -610,6 +642,7 @@ impl Controller {
                 self.execute(effect);
             }
         }
+
         self.ctx.meters.dialled(self.membership.dials());
         let events = self.membership.take_events();
         self.ctx.meters.published(&events);
@@ -617,25 +650,31 @@ impl Controller {
         for event in &events {
             event_log::log_event(event, &snapshot);
         }
+
         let confirmations = self.membership.take_confirmations();
         if let Some(detector) = &mut self.detector {
             detector.follow(&events, &snapshot, &self.membership);
             detector.confirm(&confirmations);
         }
-        match (std::mem::replace(&mut self.is_isolated, snapshot.is_isolated), snapshot.is_isolated) {
-            (false, true) => info!(help = ISOLATED_HELP, "daemon isolated"),
-            (true, false) => info!("daemon no longer isolated"),
-            _ => {}
+
+        if self.is_isolated != snapshot.is_isolated {
+            self.is_isolated = snapshot.is_isolated;
+            if self.is_isolated {
+                info!(help = ISOLATED_HELP, "daemon isolated");
+            } else {
+                info!("daemon no longer isolated");
+            }
         }
         self.events.publish(events, snapshot);
     }
 
-    /// Stops some instances, and returns when they have ended or [`STOP_MAX`] is over.
+    /// Stops the selected instances, and waits up to [`STOP_MAX`] for them to exit.
     async fn stop_instances(&mut self, reason: StopReason, which: impl Fn(&InstanceId) -> bool) {
         let deadline = clock::now().instant + STOP_MAX;
         for (_, instance) in self.instances.iter_mut().filter(|(id, _)| which(id)) {
             instance.stop(reason, STOP_MAX);
         }
+
         let mailbox = Arc::clone(&self.ctx.mailbox);
         while self.instances.iter().any(|(id, instance)| which(id) && instance.is_running()) {
             tokio::select! {
@@ -644,6 +683,7 @@ impl Controller {
             }
             self.flush_outputs();
         }
+
         for (_, instance) in self.instances.iter_mut().filter(|(id, _)| which(id)) {
             if instance.is_running() {
                 warn!(instance = instance.spec.label(), "instance did not stop in time; exiting without it");
@@ -652,12 +692,13 @@ impl Controller {
         }
     }
 
-    /// Handles the mailbox while the daemon stops: an instance that exits is not started again.
+    /// Handles the mailbox during shutdown, when an instance that exits must not be restarted.
     fn drain_on_shutdown(&mut self, mut drained: Drained) {
         let is_exit = |event: &(EventSource, InstanceEvent)| matches!(event.1, InstanceEvent::Exited(_));
         let (exits, events) = std::mem::take(&mut drained.events).into_iter().partition(is_exit);
         drained.events = events;
         self.drain_mailbox(drained);
+
         for (EventSource { instance, start }, _) in exits {
             if let Some(instance) = self.instances.get_mut(&instance).filter(|it| it.is_live(start)) {
                 instance.detach();

@@ -1,4 +1,5 @@
-//! Passes the operations that the membership requests to the connectors.
+//! Passes the membership's operations to the connectors, and the failure detector's results to the
+//! membership.
 
 use cluster_core::{
     MemberState, Reason,
@@ -18,7 +19,7 @@ use super::{
 use crate::clock;
 
 impl Controller {
-    /// Passes the results of the failure detector to the connectors and the membership.
+    /// Hands each of the failure detector's results to whoever needs it.
     pub(super) fn on_detector_results(&mut self, results: Results) {
         for (effect, permission) in results.dials {
             self.submit(effect, permission);
@@ -29,6 +30,8 @@ impl Controller {
         for (topology, event) in results.seeds {
             self.membership.handle_seed_event(&topology, event, clock::now());
         }
+
+        // Only pass the news on if it changed something here, or it would circulate forever.
         for name in results.forgotten {
             if !self.membership.forget(&name, clock::now()).is_empty()
                 && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
@@ -36,18 +39,20 @@ impl Controller {
                 detector.relay_forget(&name);
             }
         }
+
         if let Some((node, hosts)) = results.unreachable_hosts
             && self.membership.set_unreachable_hosts(&node, &hosts, clock::now())
         {
             if hosts.is_empty() {
                 info!(%node, "all addresses of a node are reachable again");
             } else {
-                warn!(%node, ?hosts, help = "check this network of the node", "address of a node is unreachable");
+                warn!(%node, ?hosts, help = "check the node's link to this network", "address of a node is unreachable");
             }
         }
     }
 
-    /// Carries out an effect. With `disconnect_after`, an attempt to connect an Erlang node waits for its guard.
+    /// Carries out an effect. With `disconnect_after`, dialing an Erlang node needs the guard's permission
+    /// first.
     pub(super) fn execute(&mut self, effect: Effect) {
         let guard = self.detector.as_mut().and_then(FailureDetector::guard);
         let is_stdio =
@@ -59,13 +64,15 @@ impl Controller {
                     snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
                 return guard.hold(effect, is_new, clock::now().instant);
             }
+            // The dial may still be held here, or may have reached the connector, so cancel it in both
+            // places.
             (Some(guard), Effect::Cancel { .. }) => guard.cancel(|held| identity(held) == identity(&effect)),
             _ => {}
         }
         self.submit(effect, Ok(()));
     }
 
-    /// Passes an effect to its connector, or lets it fail without the `permission`.
+    /// Passes an effect to its connector, or fails it if it has no `permission`.
     pub(super) fn submit(&mut self, effect: Effect, permission: Result<(), Reason>) {
         let (connector, operation) = identity(&effect);
         let running =
@@ -81,6 +88,7 @@ impl Controller {
                 return;
             }
         };
+
         let submitted = permission.and_then(|()| {
             let is_submitted = running.is_some_and(|(plugin, callbacks)| {
                 if request == Operation::List {
@@ -90,6 +98,8 @@ impl Controller {
             });
             if is_submitted { Ok(()) } else { Err("the connector does not run".into()) }
         });
+
+        // Fail the operation right away, or the membership would wait out its deadline.
         if let Err(reason) = submitted {
             let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
             self.membership.handle_connector(connector, completed, clock::now());
@@ -97,8 +107,8 @@ impl Controller {
     }
 }
 
-/// Waits for either, but looks at the roles first. After a pause, the detector must not answer the waiting pings with
-/// roles that may have moved.
+/// Waits for either one, but gives the roles priority. After a pause, the detector must not answer the queued
+/// pings with roles that may have moved.
 pub(super) async fn roles_or_detector(
     roles: &mut Option<RoleChecker>,
     detector: &mut Option<FailureDetector>,

@@ -1,4 +1,4 @@
-//! Reloads the configuration and the plugins. A reload is applied completely or not at all.
+//! Reloads the configuration and the plugins. A reload applies completely or not at all.
 //!
 //! ```text
 //! file ──► checks by the plugins ──► DesiredState ──► Controller::apply
@@ -36,18 +36,19 @@ use crate::{
     status::Counters,
 };
 
-/// Files of the plugin directory that are watched for changes.
+/// How many files in the plugin directories are watched for changes.
 const FILES_MAX: usize = 4_096;
-/// Time without a change before the files are read, because files are written in many steps.
+/// How long the files must stay unchanged before they are read, since a file is often written in several
+/// steps.
 const QUIET: Duration = Duration::from_millis(500);
-/// Longest delay while files keep changing.
+/// The longest delay while the files keep changing.
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Reloads the configuration file and the plugins. Simultaneous reloads run one after the other.
+/// Reloads the config file and the plugins. Concurrent reloads take turns.
 #[derive(Debug)]
 pub(crate) struct ConfigReloader {
     pub(crate) config: PathBuf,
-    /// Name of the node in that file, which only a restart can change.
+    /// The node's name in that file. Only a restart can change it.
     pub(crate) node: Option<NodeName>,
     meters: Arc<Counters>,
     seen: Mutex<LastSeen>,
@@ -57,18 +58,17 @@ pub(crate) struct ConfigReloader {
 
 #[derive(Debug)]
 struct LastSeen {
-    /// Plugins of the active configuration.
+    /// The active configuration's plugins.
     registry: Arc<PluginRegistry>,
-    /// State of the files at the last reload, even if that reload was refused.
+    /// The state of the files at the last reload, even if it was refused.
     read: Fingerprint,
 }
 
-/// Metadata of all files that a reload reads. It differs if the content or the permissions of a file have
-/// changed.
+/// The metadata of every file that a reload reads. It changes with a file's content or permissions.
 #[derive(Debug, PartialEq, Eq)]
 struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
-/// Result of a reload, or of a dry run.
+/// The result of a reload or a dry run.
 ///
 /// # Examples
 ///
@@ -87,15 +87,15 @@ struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 pub struct Reloaded {
     /// Changed topologies and hooks.
     pub changes: ConfigDiff,
-    /// One message for each file of the plugin directory that was added, replaced, rejected or removed.
+    /// One message for each plugin file that was added, replaced, rejected or removed.
     pub plugin_files: Vec<String>,
-    /// Problems of the configuration that are not errors.
+    /// Configuration problems that aren't errors.
     pub warnings: Vec<String>,
-    /// Result of a dry run for each topology whose strategy changes.
+    /// For a dry run, the preview of each topology whose strategy changes.
     pub previews: BTreeMap<TopologyName, Preview>,
 }
 
-/// Reason why a reload was refused. It changed nothing.
+/// Why a reload was refused. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
@@ -105,7 +105,7 @@ pub enum ReloadError {
     /// A plugin cannot be used. (operator)
     #[error(transparent)]
     Plugin(#[from] StartError),
-    /// Changed keys need a restart of the daemon. (operator)
+    /// Some of the changed keys need a daemon restart. (operator)
     #[error("{} cannot be changed by a reload; restart cluster-host", .0.join(", "))]
     RestartRequired(Vec<&'static str>),
     /// The host was started by a Rust program, without a configuration file.
@@ -137,21 +137,22 @@ impl ConfigReloader {
         Self { config: config.to_owned(), node, meters, seen, refused: watch::Sender::new(false) }
     }
 
-    /// Returns the plugins of the active configuration.
+    /// Returns the active configuration's plugins.
     pub(crate) async fn registry(&self) -> Arc<PluginRegistry> {
         Arc::clone(&self.seen.lock().await.registry)
     }
 
-    /// Reloads each time when the configuration or a plugin changes. Returns only if watching
-    /// fails.
+    /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
     pub(crate) async fn reload_on_changes(&self, commands: &mpsc::Sender<Command>) -> io::Result<()> {
         loop {
             let registry = self.registry().await;
             let paths = [std::slice::from_ref(&self.config), registry.directories()].concat();
             drop(registry);
 
+            // Compare only once the watcher exists, so that no change can slip in between.
             let mut watcher = spawn_blocking(move || FileWatcher::new(paths)).await??;
             self.reload_if_changed(commands).await;
+
             watcher.changed().await?;
             let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
             let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
@@ -189,6 +190,7 @@ impl ConfigReloader {
             seen.registry = Arc::new(registry);
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
+
         let outcome = applied.await;
         self.meters.reloaded(outcome.is_ok());
         log_outcome(&outcome);
@@ -203,12 +205,12 @@ impl ConfigReloader {
         seen.read != Fingerprint::new(&self.config, &seen.registry)
     }
 
-    /// Returns a channel that contains whether the last reload was refused.
+    /// Returns a channel that tells whether the last reload was refused.
     pub(crate) fn refused(&self) -> watch::Receiver<bool> {
         self.refused.subscribe()
     }
 
-    /// Returns what a reload would change. Starts each new or changed strategy once, to find the nodes that
+    /// Returns what a reload would change. Each new or changed strategy runs once, to find out which nodes
     /// would join or leave.
     pub(crate) async fn dry_run(
         &self,
@@ -225,7 +227,8 @@ impl ConfigReloader {
         Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
     }
 
-    /// Scans the plugin directory again, and checks the configuration with these plugins.
+    /// Rescans the plugin directory, and checks the configuration against it. The registry is returned even
+    /// if the check fails, because the metrics count rejected files either way.
     async fn check(
         &self,
         registry: &Arc<PluginRegistry>,
@@ -261,6 +264,7 @@ fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
     };
     let mut known: BTreeMap<_, _> = old.files().iter().map(|file| (&file.path, identity(file))).collect();
     let mut changes = Vec::new();
+
     for file in new.files() {
         let path = file.path.display();
         changes.push(match (known.remove(&file.path), &file.result) {
@@ -281,10 +285,12 @@ fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
             }
         });
     }
+
     changes.extend(known.keys().map(|path| format!("plugin file {} removed", path.display())));
     changes
 }
 
+/// Sends `Apply` or `Compare` to the controller, and waits for its answer.
 pub(crate) async fn send_command(
     commands: &mpsc::Sender<Command>,
     command: impl FnOnce(oneshot::Sender<Result<ConfigDiff, RestartRequired>>) -> Command,
@@ -294,7 +300,7 @@ pub(crate) async fn send_command(
     changes.await.map_err(|_stopped| ReloadError::Stopping)?.map_err(ReloadError::RestartRequired)
 }
 
-/// Logs the outcome of a reload, because no client may have waited for it.
+/// Logs the outcome of a reload, since there may be no client waiting for it.
 fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
     match outcome {
         Ok(reloaded) => {
@@ -321,7 +327,7 @@ fn lines(problems: &[Diagnostic]) -> String {
 }
 
 impl Fingerprint {
-    /// Reads the metadata of the configuration and of the files in the plugin directories.
+    /// Reads the metadata of the config file and of everything in the plugin directories.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
         let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
         let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));

@@ -1,5 +1,5 @@
-//! Decides whether an instance that exited is restarted, and when. The restart types are those of Erlang
-//! supervisors.
+//! Decides whether and when to restart an instance that has exited. The restart types are the same as for
+//! Erlang supervisors.
 
 use std::{
     collections::VecDeque,
@@ -10,20 +10,20 @@ use cluster_core::{Backoff, Reason};
 
 use crate::config::Restart;
 
-/// Limits of the restarts of one instance.
+/// The rules for restarting one instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RestartPolicy {
     /// Which exits lead to a restart.
     pub restart: Restart,
-    /// Restarts within `max_seconds` after which the instance is not restarted any more.
+    /// How many restarts are allowed within `max_seconds` before we give up.
     pub max_restarts: u32,
-    /// Time in which restarts are counted.
+    /// The window in which restarts are counted.
     pub max_seconds: Duration,
     /// Delay before each restart.
     pub backoff: Backoff,
 }
 
-/// Reason of an exit.
+/// Why an instance exited.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ExitReason {
     /// The instance returned without an error.
@@ -42,14 +42,14 @@ impl ExitReason {
     }
 }
 
-/// Consequence of an exit.
+/// What happens after an exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RestartDecision {
     /// The instance is restarted at this time.
     RestartAt(Instant),
     /// The instance has finished, and is not restarted.
     Done,
-    /// The instance is not restarted any more, for this reason.
+    /// We have given up on the instance, for this reason.
     GiveUp(Reason),
 }
 
@@ -58,7 +58,9 @@ pub(crate) enum RestartDecision {
 pub(crate) struct RestartTracker {
     policy: RestartPolicy,
     started: Instant,
+    /// Exits since the last long run. They determine the backoff.
     failures: u32,
+    /// When the restarts within `max_seconds` happened.
     recent: VecDeque<Instant>,
     /// Restarts since the daemon started.
     pub(crate) count: u32,
@@ -93,11 +95,13 @@ impl RestartTracker {
                 }));
             }
         }
-        // After a long run the delays are short again.
+
+        // A long run resets the backoff.
         if now.saturating_duration_since(self.started) > backoff.cap.saturating_mul(2) {
             self.failures = 0;
         }
         self.failures = self.failures.saturating_add(1);
+
         while self.recent.front().is_some_and(|at| now.saturating_duration_since(*at) > max_seconds) {
             self.recent.pop_front();
         }
@@ -113,6 +117,7 @@ impl RestartTracker {
                 reason.with_help(format!("{help}, then run 'cluster-host reload'")),
             );
         }
+
         self.recent.push_back(now);
         self.count = self.count.saturating_add(1);
         RestartDecision::RestartAt(now + backoff.wait(self.failures, random))

@@ -1,35 +1,35 @@
-//! Identity and start parameters of a strategy or connector instance.
+//! Identifies a strategy or connector instance, and describes how to start it.
 
 use cluster_core::{TopologyName, membership::ConnectorId};
 use cluster_plugin::PluginHandle;
 use cluster_sdk::ExportKind;
 use serde_json::Value;
 
-/// Identity of a strategy or connector, which stays the same when it is restarted.
+/// Identifies a strategy or connector across its restarts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum InstanceId {
     Strategy(TopologyName),
     Connector(ConnectorId),
 }
 
-/// One start of an instance. Events of earlier starts arrive late, and are dropped.
+/// One particular start of an instance. It lets the controller drop late events from earlier starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EventSource {
     pub(crate) instance: InstanceId,
     pub(crate) start: u64,
 }
 
-/// Start parameters of an instance.
+/// Everything that's needed to start an instance.
 #[derive(Debug)]
 pub(crate) struct InstanceSpec {
     pub(crate) id: InstanceId,
     pub(crate) kind: ExportKind,
     /// Name of the strategy or connector.
     pub(crate) name: String,
-    /// Plugin that exports it.
+    /// The plugin that exports it.
     pub(crate) plugin: PluginHandle,
     pub(crate) config: Value,
-    /// Topologies that use it.
+    /// The topologies that use it.
     pub(crate) topologies: Vec<TopologyName>,
 }
 

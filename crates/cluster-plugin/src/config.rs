@@ -14,8 +14,8 @@ use crate::inspect::ContentHash;
 /// plugins and those that came with the program are loaded.
 pub type PluginsConfig = BTreeMap<String, PluginPin>;
 
-/// Pins a third-party plugin to one version. Name the table after the plugin's strategy or connector. Once any plugin is
-/// pinned, the daemon loads only pinned plugins and those that came with it.
+/// Pins a third-party plugin to one version. Name the table after its strategy or connector. Once anything is
+/// pinned, the daemon loads only pinned plugins and its own.
 ///
 /// # Examples
 ///
@@ -32,11 +32,11 @@ pub type PluginsConfig = BTreeMap<String, PluginPin>;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PluginPin {
-    /// SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.
+    /// SHA-256 of the release manifest, which covers every platform, or of the plugin file.
     #[schemars(with = "String")]
     pub sha256: ContentHash,
-    /// URL or path from which `cluster-host plugins install` fetches the file with that hash. The daemon never downloads
-    /// it. Leave it out if you deploy the plugin file yourself.
+    /// URL or path that `cluster-host plugins install` fetches; the daemon never does. Omit it if you deploy
+    /// the file yourself.
     #[serde(default)]
     pub source: Option<String>,
     /// Bearer token for a private `source`. Only `cluster-host plugins install` reads it.

@@ -1,7 +1,7 @@
-//! Conformance test: checks a plugin file against the rules of `docs/internals/abi.md`.
+//! The conformance test, which checks a plugin file against the rules in `docs/internals/abi.md`.
 //!
-//! The plugin runs in this process, so that a second start meets what the first one has left behind. A faulty
-//! plugin can end or block the process. So run the test in a process of its own.
+//! The plugin runs in this process, so that a second start runs into whatever the first one left behind. A
+//! faulty plugin can crash or hang the process, so give the test a process of its own.
 
 mod trial;
 
@@ -23,23 +23,24 @@ use crate::{
     subprocess::Launcher,
 };
 
-/// Longest time between two items of [`Progress`], unless the plugin blocks a call.
+/// The longest gap between two [`Progress`] items, unless the plugin blocks in a call.
 pub const CONFORMANCE_STEP_MAX: Duration = Duration::from_secs(20);
 
-/// Progress of [`test_conformance`].
+/// A progress update from [`test_conformance`].
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub enum Progress {
-    /// The check with this name begins.
+    /// The check with this name is starting.
     Begun(String),
-    /// That check has ended.
+    /// That check has finished.
     Ended(Check),
 }
 
-/// Runs the checks, and passes on their progress.
+/// Runs the checks, and reports their progress.
 struct Runner<'a>(&'a mut dyn FnMut(Progress));
 
-/// Checks the strategies and connectors of a plugin file, or only those with a `name`. Each one receives `config`.
-/// No node is announced or connected. `program` is that of plugin processes.
+/// Tests every strategy and connector in a plugin file, or only those called `name`.
+///
+/// Each one is given `config`. No node is announced or connected. `program` is what plugin processes execute.
 pub fn test_conformance(
     program: &Path,
     path: &Path,
@@ -50,6 +51,7 @@ pub fn test_conformance(
     let mut runner = Runner(progress);
     let Some((plugin, inspected)) = runner.check("file", || load(program, path, config)) else { return };
     let Some(exports) = runner.check("description", || describe(plugin, &inspected, name)) else { return };
+
     for export in exports {
         let mut start = InstanceArgs::new(export.kind, &export.name, config.clone(), "test");
         start.local = LocalNode::default().with_cluster("plugins-test".to_owned()).with_present(false);
@@ -59,10 +61,12 @@ pub fn test_conformance(
 }
 
 impl Runner<'_> {
+    /// Tests one strategy or connector. Stops early if a check fails that the later ones depend on.
     fn check_export(&mut self, plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> Option<()> {
         let name = |check: &str| format!("{}: {check}", export.name);
         self.check(&name("bad options"), || bad_options(plugin, export, start));
         self.check(&name("options"), || options(plugin, start))?;
+
         let trial = self.check(&name("start"), || Trial::start(plugin, start))?;
         self.check(&name("keep-alives"), || trial.count_keep_alives());
         if let Some(problem) = trial.lasting_problem() {
@@ -71,6 +75,7 @@ impl Runner<'_> {
                 "pass --config with a source that works; a registry must be able to list an empty store";
             self.0(Progress::Ended(Check::warn(&name("health"), text, help)));
         }
+
         self.check(&name("stop"), || trial.stop())?;
         self.check(&name("second start"), || {
             let (trial, text) = Trial::start(plugin, start)?;
@@ -78,7 +83,7 @@ impl Runner<'_> {
         })
     }
 
-    /// Runs a check, which returns a value and a description if it passes.
+    /// Runs one check. If it passes, it returns a value for the next checks and a description for the user.
     fn check<T>(&mut self, name: &str, check: impl FnOnce() -> Result<(T, String), Failure>) -> Option<T> {
         self.0(Progress::Begun(name.to_owned()));
         let (value, check) = match check() {
@@ -90,8 +95,8 @@ impl Runner<'_> {
     }
 }
 
-/// Loads a copy of the file, first in a plugin process, as the daemon does.
-/// The permissions of a file that the user names do not matter.
+/// Loads a copy of the file, trying it in a plugin process first, as the daemon would. The user named this
+/// file explicitly, so its permissions don't matter.
 fn load(
     program: &Path,
     path: &Path,
@@ -101,19 +106,22 @@ fn load(
     if loader::is_static_program() {
         return Err(failure(&RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram }));
     }
+
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|error| failure(&error))?;
     let launcher =
         Launcher::new(program, Source::File(&inspected), ProcessConfig::default(), config, Vec::new());
-    // The next check explains other faults of the description.
+    // Any other problem with the description is left for the next check to explain.
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));
     }
+
     let plugin = loader::load_open_file(copy.into(), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());
     Ok(((plugin, inspected), text))
 }
 
+/// Checks that the plugin's description matches its handshake, and returns the exports to test.
 fn describe(
     plugin: LoadedPlugin,
     inspected: &InspectedPlugin,
@@ -121,6 +129,7 @@ fn describe(
 ) -> Result<(Vec<Export>, String), Failure> {
     let help = "let `describe` write a JSON list with kind, name and schema of each export in the handshake";
     let mut exports = plugin.describe().map_err(|error| (error.to_string(), help))?;
+
     let described: Vec<_> =
         exports.iter().map(|it| ExportId { kind: it.kind, name: it.name.clone() }).collect();
     let declared = &inspected.manifest.exports;
@@ -133,6 +142,7 @@ fn describe(
     if let Some(export) = exports.iter().find(|export| !export.schema.is_object()) {
         return Err((format!("the {} {} has no schema", export.kind, export.name), help));
     }
+
     let text = described.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     exports.retain(|export| name.is_none_or(|name| export.name == name));
     if exports.is_empty() {
@@ -141,12 +151,14 @@ fn describe(
     Ok((exports, text))
 }
 
-/// Checks that `validate` and `start` refuse configs that contradict the schema of the export.
+/// Checks that `validate` and `start` reject configs that contradict the export's schema.
 fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> Result<((), String), Failure> {
     let has_required =
         export.schema.get("required").and_then(Value::as_array).is_some_and(|it| !it.is_empty());
     let mut configs = vec![("a number as the config".to_owned(), json!(42))];
     configs.extend(has_required.then(|| ("a config without its required options".to_owned(), json!({}))));
+
+    // A nested list is the wrong type for any scalar option.
     for (key, schema) in export.schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
         let kind = schema.get("type").and_then(Value::as_str);
         if let (Some("string" | "integer" | "number" | "boolean"), Value::Object(mut config)) =
@@ -156,6 +168,7 @@ fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> R
             configs.push((format!("a list as the option `{key}`"), config.into()));
         }
     }
+
     for (what, config) in &configs {
         match plugin.validate(export.kind, &export.name, config, &start.local) {
             Ok(errors) | Err(PluginError::Config(errors)) if !errors.is_empty() => {}
@@ -170,12 +183,14 @@ fn bad_options(plugin: LoadedPlugin, export: &Export, start: &InstanceArgs) -> R
             }
         }
     }
+
     let mut bad = start.clone();
     bad.config = json!(42);
     Trial::refuse(plugin, &bad)?;
-    Ok(((), format!("wrong configs are refused: {}", configs.len())))
+    Ok(((), format!("it rejects {} invalid configs", configs.len())))
 }
 
+/// Checks that the plugin accepts the user's config.
 fn options(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<((), String), Failure> {
     let help = match start.kind {
         ExportKind::Strategy => "pass the name of the strategy, and valid options with --config",

@@ -1,7 +1,6 @@
-//! Runs one strategy or connector alone: to see which nodes a strategy finds, or for a diagnosis.
+//! Runs a strategy or connector on its own, to see which nodes it finds or to get its diagnosis.
 //!
-//! The strategy announces nothing, because it is started for a local node that is not present. No node is
-//! connected.
+//! The strategy announces nothing, because it's told that the local node isn't present. No node is connected.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,14 +18,14 @@ use tracing::level_filters::LevelFilter;
 
 use crate::handle::Plugin;
 
-/// Time for the instance to end after its result has arrived.
+/// How long the instance gets to exit once we have its result.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
-/// Time without a new node after which a partial result is final.
+/// A partial result is final once no new node has appeared for this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// Limit of the nodes of a discovery result. It is the default of `members_max`.
+/// The most nodes that a result may have. This is the default of `members_max`.
 const NODES_MAX: usize = 100_000;
 
-/// A strategy or connector to run alone.
+/// A strategy or connector to run on its own.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DryRun {
@@ -37,32 +36,32 @@ pub struct DryRun {
     local: LocalNode,
 }
 
-/// Result of a strategy that ran alone.
+/// What a strategy produced when it ran on its own.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct DryRunResult {
     /// The discovered nodes, if the strategy reported any.
     pub discovered: Option<Discovered>,
-    /// Last status that the strategy reported.
+    /// The last status that the strategy reported.
     pub status: Option<InstanceStatus>,
     exit: Option<Exit>,
 }
 
-/// Nodes that a strategy found.
+/// The nodes that a strategy found.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Discovered {
     /// Whether the strategy knows all nodes.
     pub completeness: Completeness,
-    /// Time after which the result is outdated.
+    /// How long the result stays valid.
     pub ttl: Option<Duration>,
-    /// The nodes by their names.
+    /// The nodes, by name.
     pub nodes: BTreeMap<NodeName, Node>,
 }
 
 impl DryRun {
-    /// Describes a strategy or connector to run. Strategies that listen to other nodes only see those with
-    /// the cluster name in `local`. `label` is the name of the instance in the log.
+    /// Describes the strategy or connector to run. Strategies that listen for other nodes only see those with
+    /// the cluster name in `local`. `label` names the instance in the log.
     #[must_use]
     pub fn new(kind: ExportKind, name: &str, config: Value, label: &str, local: LocalNode) -> Self {
         let local = local.with_present(false);
@@ -95,8 +94,8 @@ impl DryRun {
         Ok(result)
     }
 
-    /// Runs the diagnosis of the strategy or connector: for one node, or for what all nodes need. Returns
-    /// `None` if the plugin has no diagnosis.
+    /// Runs the plugin's diagnosis, either for one node or for what all nodes need. Returns `None` if it has
+    /// no diagnosis.
     ///
     /// # Errors
     /// The reason why the diagnosis failed.
@@ -141,7 +140,7 @@ impl DryRun {
 }
 
 impl DryRunResult {
-    /// Returns why there is no discovery result: the problem that the strategy reported, or how it ended.
+    /// Returns why nothing was discovered: the problem that the strategy reported, or how it exited.
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {
         if let Some(InstanceStatus { health, reason, .. }) = self.problem() {
@@ -158,8 +157,8 @@ impl DryRunResult {
 
     /// Whether there is a discovery result, or a reason why there is none.
     ///
-    /// A strategy that listens to other nodes has only partial results. It reports that it is healthy when each node
-    /// had the time to send a heartbeat.
+    /// A strategy that listens for other nodes only ever has partial results. It reports itself healthy once
+    /// every node has had time to send a heartbeat.
     fn is_conclusive(&self) -> bool {
         let is_healthy = self.status.as_ref().is_some_and(|status| status.health == Health::Running);
         let has_nodes = |discovered: &Discovered| {

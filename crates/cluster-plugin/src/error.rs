@@ -1,4 +1,4 @@
-//! Errors of loading a plugin.
+//! Errors that occur while loading a plugin.
 
 use std::path::PathBuf;
 
@@ -8,10 +8,10 @@ use crate::inspect::RejectedPlugin;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoadError {
-    /// The file has a problem that can be fixed.
+    /// The file failed one of the checks.
     #[error(transparent)]
     Rejected(#[from] RejectedPlugin),
-    /// The file is not the one that was checked. Scan the directory again.
+    /// The file has changed since it was checked. Scan the directory again.
     #[error("{}: changed after it was checked; reload the configuration", .0.display())]
     Changed(PathBuf),
     /// The program cannot load plugin files.
@@ -23,7 +23,7 @@ pub enum LoadError {
         /// The plugin.
         plugin: String,
     },
-    /// The plugin needs a process of its own, but the registry does not know a program for it.
+    /// The plugin needs its own process, but the registry has no program to start it with.
     #[error(
         "{plugin}: isolation = \"process\" is not available in this program, which does not call \
          PluginRegistry::with_plugin_process; set isolation = \"in-process\""
@@ -47,23 +47,24 @@ pub enum LoadError {
     DynamicLoader {
         /// The file.
         path: PathBuf,
-        /// Message of the dynamic loader.
+        /// The dynamic loader's message.
         message: String,
     },
-    /// The handshake in memory is not the one that was checked. The file is loaded, but not used.
+    /// The handshake in memory differs from the one that was checked. The library stays loaded, but isn't
+    /// used.
     #[error("{}: its handshake in memory differs from the one in the file", .0.display())]
     OtherInMemory(PathBuf),
-    /// The function tables do not match those of this program. The file is loaded, but not used.
+    /// The function tables don't match this program's. The library stays loaded, but isn't used.
     #[error("{plugin}: {message}; build it with the cluster-sdk of this cluster-host")]
     Layout {
         /// The plugin.
         plugin: String,
-        /// First difference.
+        /// The first difference.
         message: String,
     },
 }
 
-/// Returns the fix for an error of the dynamic loader, which reports its cause only as text.
+/// Returns the fix for a dynamic loader error. The loader only reports the cause as text.
 fn loader_help(message: &str) -> &'static str {
     if message.contains("static TLS") {
         "its thread-local storage is too large for a plugin, which usually comes from jemalloc or another allocator; \

@@ -1,4 +1,4 @@
-//! Plugins and instances, whether they run in this process or in a process of their own.
+//! A common interface for plugins and their instances, whether they run in this process or in their own.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,14 +8,14 @@ use cluster_sdk::{
 };
 use serde_json::Value;
 
-/// A plugin that was loaded, or that can be started in processes of its own.
+/// A plugin that's ready to start, either here or in separate processes.
 pub type PluginHandle = Arc<dyn Plugin>;
 /// A running strategy or connector.
 pub type InstanceHandle = Box<dyn Instance>;
 
-/// Strategies and connectors of one plugin.
+/// The strategies and connectors of one plugin.
 pub trait Plugin: fmt::Debug + Send + Sync {
-    /// Whether the code runs in processes of its own.
+    /// Whether the code runs in separate processes.
     fn is_isolated(&self) -> bool {
         false
     }
@@ -26,7 +26,7 @@ pub trait Plugin: fmt::Debug + Send + Sync {
     /// [`PluginError`] if the plugin fails.
     fn describe(&self) -> Result<Vec<Export>, PluginError>;
 
-    /// Returns the errors in the config of a strategy or connector.
+    /// Returns the errors in a strategy's or connector's config.
     ///
     /// # Errors
     /// [`PluginError`] if the plugin fails.
@@ -52,13 +52,13 @@ pub trait Plugin: fmt::Debug + Send + Sync {
 
 /// A running strategy or connector.
 pub trait Instance: fmt::Debug + Send + Sync {
-    /// Sends the new state of the local node.
+    /// Tells the instance that the local node has changed.
     fn update(&self, local: &LocalNode);
 
-    /// Requests the end of the instance within a time. [`HostCallbacks::exited`] follows.
+    /// Asks the instance to stop within the given time. [`HostCallbacks::exited`] follows.
     fn stop(&self, reason: StopReason, within: Duration);
 
-    /// Gives a connector an operation. [`HostCallbacks::completed`] follows with the same `op`.
+    /// Hands an operation to a connector. [`HostCallbacks::completed`] follows with the same `op`.
     ///
     /// # Errors
     /// [`NotRunning`] if the instance does not accept operations.

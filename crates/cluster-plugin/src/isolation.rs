@@ -1,4 +1,4 @@
-//! `isolation`: the process in which the code of a plugin runs, and the limits of that process.
+//! The `isolation` option: which process a plugin's code runs in, and that process's limits.
 
 use std::{borrow::Cow, collections::BTreeMap, fmt, num::NonZeroU32, path::PathBuf, time::Duration};
 
@@ -11,7 +11,7 @@ use serde::{
 
 use crate::platform::HAS_SANDBOX;
 
-/// Process in which a strategy or connector runs: `"in-process"`, `"process"`, or a table such as
+/// Where a strategy or connector runs: `"in-process"`, `"process"`, or a table such as
 /// `{ process = { pass_env = ["AWS_*"] } }`.
 ///
 /// # Examples
@@ -29,42 +29,41 @@ use crate::platform::HAS_SANDBOX;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum IsolationConfig {
-    /// In-process for the plugins that were shipped with this program, and a process of its own for all others.
+    /// In-process for plugins that shipped with this program, and a separate process for all others.
     #[default]
     ByPlugin,
     /// On threads of this process.
     InProcess,
-    /// In a process of its own.
+    /// In a separate process.
     Process(ProcessConfig),
 }
 
-/// Environment, rights and limits of a plugin process.
+/// A plugin process's environment, permissions and limits.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ProcessConfig {
-    /// Environment variables, in addition to the few that every process gets.
+    /// Extra environment variables.
     pub env: Variables,
-    /// Variables that are copied from the environment of `cluster-host`: names, or prefixes such as `AWS_*`.
+    /// Variables to inherit from the daemon: names, or prefixes such as `AWS_*`.
     pub pass_env: Vec<String>,
-    /// Files and directories that the plugin may read, in addition to the system's and those that its config
-    /// names. Needs Linux. Enforced only by kernels with Landlock.
+    /// Paths the plugin may read, besides system files and those its config names. Needs Linux; enforced only
+    /// with Landlock.
     #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub read: Vec<PathBuf>,
-    /// Files and directories that the plugin may read and write. Needs Linux.
+    /// Paths the plugin may read and write. Needs Linux.
     #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub write: Vec<PathBuf>,
-    /// User of the process: a name, `UID` or `UID:GID`. Only if `cluster-host` runs as root.
+    /// User to run as: a name, `UID` or `UID:GID`. The daemon must be root.
     pub user: Option<String>,
-    /// Limit of its memory, in MiB. Needs Linux.
+    /// Memory limit in MiB. Needs Linux.
     #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
     pub memory_mib_max: NonZeroU32,
-    /// Time without a keep-alive after which the process counts as hung and is killed. A plugin sends
-    /// keep-alives while its thread is not blocked. At least 100 ms.
+    /// How long the plugin's thread may block before the process is killed. At least 100 ms.
     #[serde(deserialize_with = "hang_after")]
     #[schemars(with = "ConfigDuration")]
     pub hang_after: ConfigDuration,
-    /// Whether a crash may leave a core dump, which contains the secrets of the plugin.
+    /// Allow core dumps, which contain the plugin's secrets.
     pub core_dumps: bool,
 }
 
@@ -73,13 +72,13 @@ pub struct ProcessConfig {
 #[serde(transparent)]
 pub struct Variables(pub BTreeMap<String, String>);
 
-/// A busy machine can delay a keep-alive for this long at any time.
+/// A busy machine can delay a keep-alive this long at any moment.
 const HANG_AFTER_MIN: Duration = Duration::from_millis(100);
 const IN_PROCESS: &str = "in-process";
 const PROCESS: &str = "process";
 
 impl IsolationConfig {
-    /// Returns the settings of the plugin process, or the defaults if there are none.
+    /// Returns the plugin process's settings, or the defaults if there are none.
     #[must_use]
     pub fn process(&self) -> ProcessConfig {
         match self {
@@ -112,7 +111,7 @@ impl Default for ProcessConfig {
     }
 }
 
-/// Parses an option that only a system with a sandbox can apply.
+/// Parses an option that needs a sandbox, and rejects it on systems that have none.
 fn sandbox_option<'de, const IS_AVAILABLE: bool, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {

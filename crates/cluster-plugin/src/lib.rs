@@ -11,8 +11,8 @@
 //! - [`DryRun`] runs one strategy or connector alone.
 //! - `test_conformance` checks a plugin file against the rules of the ABI.
 //!
-//! The checks find damaged and unsuitable files. They do not make a plugin harmless: a plugin runs with the
-//! rights of its user.
+//! The checks catch damaged and unsuitable files. They don't make a plugin harmless: it runs with all of its
+//! user's permissions.
 //!
 //! To write a plugin, use `cluster-sdk`.
 

@@ -1,14 +1,14 @@
 //! Loads plugins into this process.
 //!
-//! Only a sealed copy is loaded, because writing to the file of a loaded library crashes the process. On Linux,
-//! the dynamic loader opens the copy by the name of its descriptor in `/proc`. The descriptor is never closed:
-//! glibc identifies a library by the name that it was opened with, so for a reused descriptor number it would
-//! return the old library.
+//! Only a sealed copy is ever loaded, because writing to a loaded library's file crashes the process. On
+//! Linux, the dynamic loader opens the copy through its descriptor's name in `/proc`. That descriptor is
+//! never closed: glibc identifies a library by the name it was opened with, so it would return the old
+//! library if the number were reused.
 //!
-//! The dynamic loader of macOS needs a path. There, the open file is copied to a private directory, checked
-//! again, loaded, and removed.
+//! The macOS dynamic loader needs a real path, so there the open file is copied to a private directory,
+//! checked again, loaded and removed.
 //!
-//! Libraries are never unloaded, because threads and thread-local destructors of a plugin can outlive its
+//! Libraries are never unloaded, because a plugin's threads and thread-local destructors can outlive its
 //! instances.
 
 #![allow(unsafe_code, reason = "a shared library runs code that the compiler cannot check")]
@@ -40,7 +40,7 @@ use crate::{
     source::Source,
 };
 
-/// Loads a plugin into this process. A plugin that is already loaded is returned again.
+/// Loads a plugin into this process, or returns it if it's already loaded.
 ///
 /// # Examples
 ///
@@ -61,9 +61,12 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
         Source::Builtin(builtin) => return source.check_tables(builtin.entry),
         Source::File(plugin) => plugin,
     };
+
+    // Such a plugin can still run in its own process, which doesn't go through this function.
     if !plugin.manifest.unwinds {
         return Err(RejectedPlugin { path: plugin.path.clone(), reason: RejectReason::PanicAborts }.into());
     }
+
     // A loaded copy stays valid, even if its file has changed since.
     let loaded = loaded_plugins().get(&plugin.code_id()).copied();
     if let Some(loaded) = loaded {
@@ -72,11 +75,10 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     load_open_file(open_shared(plugin)?, plugin)
 }
 
-/// Whether this program is linked statically: then the dynamic loader finds no function of the C library in
-/// it.
+/// Whether this program is statically linked, in which case the dynamic loader can't find any C library
+/// function in it.
 ///
-/// `cfg!` cannot detect this, because the static program and the daemon of a release share one build of this
-/// crate.
+/// `cfg!` can't tell, because a release's static program and its daemon share one build of this crate.
 pub(crate) fn is_static_program() -> bool {
     // SAFETY: without a file name, this loads nothing, and returns a handle of the running program.
     let program = unsafe { Library::open(None::<&Path>, RTLD_NOW) };
@@ -84,7 +86,7 @@ pub(crate) fn is_static_program() -> bool {
     !program.is_ok_and(|program| unsafe { program.get::<*const ()>(c"malloc") }.is_ok())
 }
 
-/// Returns a sealed copy of a plugin that was checked before. It only reads the file if no copy is open yet.
+/// Returns a sealed copy of a plugin that was checked earlier. The file is only read if no copy is open yet.
 pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
     inspect::shared_copy(checked.code_id(), || open(checked))
 }
@@ -98,23 +100,26 @@ pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
             inspect::inspect_copy(&directory.open_file(path)?, path)
         }),
     }?;
-    // This includes a file that was written while it was copied.
+    // This also catches a file that was written to while it was being copied.
     if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
         return Err(LoadError::Changed(path.clone()));
     }
     Ok(copy)
 }
 
-/// Loads an open file that was checked.
+/// Loads an open file that has passed the checks.
 pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
+    // Hold the lock while loading, so that two threads can't load the same code twice.
     let mut loaded = loaded_plugins();
     if let Some(plugin) = loaded.get(&plugin.code_id()) {
         return Ok(*plugin);
     }
+
     let library = if LOADS_DESCRIPTORS { open_descriptor(file, plugin) } else { open_copy(&file, plugin) };
     let entry = find_entry(library?, plugin)?;
     let tables = Source::File(plugin).check_tables(entry)?;
     loaded.insert(plugin.code_id(), tables);
+    tracing::debug!(path = %plugin.path.display(), version = plugin.manifest.version, "plugin loaded");
     Ok(tables)
 }
 
@@ -124,6 +129,7 @@ fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
     LOADED.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Loads a library through its file descriptor, as Linux allows.
 fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     // A debugger opens the library by this name too, so the name must not contain `self`.
     let directory = Path::new(DESCRIPTORS).canonicalize().unwrap_or_else(|_| DESCRIPTORS.into());
@@ -132,12 +138,14 @@ fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library,
     Ok(library)
 }
 
+/// Loads a library from a temporary copy, as macOS requires.
 fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     let rejected = |reason| RejectedPlugin { path: plugin.path.clone(), reason };
     let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX);
     let copy = copy.map_err(|error| rejected(RejectReason::NoSealedCopy(error)))?;
     let path = copy.path().canonicalize().map_err(|error| rejected(RejectReason::Unreadable(error)))?;
-    // This includes the directories above the copy: no other user may be able to replace it.
+
+    // This also checks the directories above the copy, so that no other user can swap it.
     inspect::open_file(&path).map_err(|error| rejected(error.reason))?;
     open_library(&path, plugin)
 }
@@ -152,15 +160,15 @@ fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadEr
     })
 }
 
+/// Finds the plugin's entry point, and verifies that it has the handshake that we checked in the file.
 fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static PluginEntry, LoadError> {
-    let failed = |error: &libloading::Error| LoadError::DynamicLoader {
-        path: plugin.path.clone(),
-        message: cause(error),
-    };
     // SAFETY: this only returns the address. The bytes there are checked below.
     let symbol = unsafe { library.get::<*const ()>(plugin.symbol.as_bytes()) };
-    let symbol = symbol.map_err(|error| failed(&error))?.as_raw_ptr();
+    let symbol = symbol
+        .map_err(|error| LoadError::DynamicLoader { path: plugin.path.clone(), message: cause(&error) })?
+        .as_raw_ptr();
     let _never_unloaded = library.into_raw();
+
     // SAFETY: the symbol has the name of a plugin entry, its handshake in the file was checked, and the
     // library stays loaded.
     let entry = unsafe { entry_from_symbol(symbol) };
@@ -176,7 +184,7 @@ fn handshake_bytes(handshake: &Handshake) -> &[u8; HANDSHAKE_BYTES] {
     unsafe { &*ptr::from_ref(handshake).cast() }
 }
 
-/// Returns the message of the dynamic loader. `libloading` itself only names the function that has failed.
+/// Returns the dynamic loader's message. `libloading` itself only names the function that failed.
 fn cause(error: &libloading::Error) -> String {
     error.source().map_or_else(|| error.to_string(), ToString::to_string)
 }

@@ -1,4 +1,4 @@
-//! Decides in which process a plugin runs.
+//! Decides which process a plugin runs in.
 
 use std::sync::Arc;
 
@@ -41,10 +41,9 @@ impl Plugin for MissingPlugin {
     }
 }
 
-/// Loads a plugin into this process, or prepares processes for it.
+/// Loads a plugin into this process, or prepares to run it in separate ones.
 ///
-/// `config` is the config of the strategy or connector. A process of its own may read the files that the
-/// config names.
+/// `config` is the strategy's or connector's config. A plugin process may read the files that it names.
 ///
 /// # Errors
 /// [`LoadError`] if the plugin cannot be loaded, or if there is no program for plugin processes.
@@ -54,7 +53,8 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
     config: &Value,
 ) -> Result<PluginHandle, LoadError> {
-    // With a secret or with `[plugins]`, a claim is not enough, and only the verified content is loaded.
+    // With a secret or with pins, a plugin's claim to be ours isn't enough. It must be on the shipped list,
+    // and then only the verified content is loaded.
     let (verified, is_foreign) = match source {
         Source::File(plugin) if registry.has_secret || plugin.content.is_some() => {
             registry.shipped.verify(plugin).map_or((None, true), |it| (Some(it), false))
@@ -62,19 +62,25 @@ pub fn open_plugin(
         _ => (None, false),
     };
     let source = verified.as_ref().map_or(source, Source::File);
+
     let is_isolated = match isolation {
-        // A plugin that aborts on a panic is left to the loader, which refuses it in-process before it runs.
+        // A plugin that aborts on panic keeps its configured isolation, so that the loader can refuse it if
+        // that is in-process.
         _ if registry.isolates_all && source.path().is_some() && source.manifest().unwinds => true,
         IsolationConfig::InProcess => false,
         IsolationConfig::Process(_) => true,
         IsolationConfig::ByPlugin => {
+            // An embedding program may have no way to start plugin processes. Everything then runs
+            // in-process.
             registry.program().is_some() && (is_foreign || !runs_in_process_by_default(source))
         }
     };
+
     let program = if is_isolated { registry.program() } else { None };
     if is_isolated && program.is_none() {
         return Err(LoadError::NoPluginProcess { plugin: source.to_string() });
     }
+
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
@@ -92,8 +98,8 @@ pub fn open_plugin(
     }
 }
 
-/// Whether a plugin was shipped with this program. Then it runs in-process, because that needs less memory. This
-/// prevents accidents, and is no protection against a plugin that claims so.
+/// Whether a plugin says that it shipped with this program, in which case it runs in-process to save memory.
+/// This prevents accidents, but is no defense against a plugin that lies.
 fn runs_in_process_by_default(source: Source<'_>) -> bool {
     let manifest = source.manifest();
     source.path().is_none() || (manifest.is_shipped && manifest.version == env!("CARGO_PKG_VERSION"))

@@ -1,4 +1,4 @@
-//! Temporary copy of a plugin file, for systems that cannot load a library from memory.
+//! A temporary copy of a plugin file, for systems that can't load a library from memory.
 
 use std::{
     env,
@@ -17,16 +17,21 @@ pub(crate) struct PrivateCopy {
 }
 
 impl PrivateCopy {
-    /// Copies at most `bytes_max` bytes. It does not use the position of the file, which other processes may
-    /// share.
+    /// Copies at most `bytes_max` bytes. This leaves the file's position alone, because other processes may
+    /// share it.
     pub(crate) fn new(file: &File, bytes_max: u64) -> io::Result<Self> {
-        // Each copy has another name, because the dynamic loader returns the old library for a known path.
+        // Every copy gets a new name, because the dynamic loader returns the old library for a path that it
+        // knows.
         let name = format!("cluster-host-{}-{:032x}", std::process::id(), fastrand::u128(..));
         let directory = env::temp_dir().join(name);
         DirBuilder::new().mode(0o700).create(&directory)?;
+
+        // From here on, an error removes the directory again.
         let copy = Self { directory };
         let mut written = File::options().write(true).create_new(true).mode(0o400).open(copy.path())?;
-        let (mut buffer, mut position) = (vec![0; CHUNK_BYTES], 0);
+
+        let mut buffer = vec![0; CHUNK_BYTES];
+        let mut position = 0;
         loop {
             let left = usize::try_from(bytes_max.saturating_sub(position)).unwrap_or(usize::MAX);
             let read = file.read_at(&mut buffer, position)?.min(left);
@@ -45,7 +50,7 @@ impl PrivateCopy {
 
 impl Drop for PrivateCopy {
     fn drop(&mut self) {
-        // The system cleans its temporary directory, so an error leaves nothing behind permanently.
+        // The system cleans up its temporary directory, so a failure leaves nothing behind for good.
         fs::remove_dir_all(&self.directory).unwrap_or_default();
     }
 }

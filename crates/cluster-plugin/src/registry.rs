@@ -1,4 +1,4 @@
-//! Lists the available plugins, and finds a strategy or connector by its name.
+//! Lists the available plugins, and finds strategies and connectors by name.
 
 use std::{
     collections::BTreeSet,
@@ -19,11 +19,11 @@ use crate::{
     trust::{self, ShippedList},
 };
 
-/// The connector of topologies without `connect`.
+/// The connector for topologies that don't set `connect`.
 pub const CONNECTOR_DEFAULT: &str = "erlang";
-/// File of the plugin with the default connector, without its extension.
+/// The plugin file that has the default connector, without its extension.
 const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd";
-/// Limit of the rejected files that a [`LookupError`] lists.
+/// How many rejected files a [`LookupError`] lists.
 const REJECTED_SHOWN_MAX: usize = 3;
 /// The only recipe that needs a plugin file.
 const EC2_RECIPE: &str =
@@ -58,18 +58,18 @@ pub struct PluginRegistry {
     directory_error: Option<DirectoryError>,
     builtins: Vec<BuiltinPlugin>,
     pins: PluginsConfig,
-    /// Names of the pins whose version is not installed.
+    /// The pins whose version isn't installed.
     missing_pins: Vec<String>,
     pub(crate) shipped: ShippedList,
     /// Whether the cluster has a secret, which only shipped plugins may receive.
     pub(crate) has_secret: bool,
     /// Paths that plugin processes can't read.
     pub(crate) hidden: Vec<PathBuf>,
-    /// Program of plugin processes.
+    /// The program that plugin processes execute.
     program: Option<PathBuf>,
     /// Whether every plugin file runs in a process of its own, whatever its configuration says.
     pub(crate) isolates_all: bool,
-    /// Whether this program is linked statically. Then it has no dynamic loader.
+    /// Whether this program is statically linked, and so has no dynamic loader.
     is_static: bool,
 }
 
@@ -78,15 +78,15 @@ pub struct PluginRegistry {
 #[error("{message}; {help}")]
 #[non_exhaustive]
 pub struct LookupError {
-    /// Description without the fix.
+    /// What went wrong, without the fix.
     pub message: String,
     /// Suggested fix.
     pub help: String,
-    /// Type of the error.
+    /// The kind of error.
     pub cause: LookupErrorCause,
 }
 
-/// Type of a [`LookupError`].
+/// The kind of a [`LookupError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LookupErrorCause {
     /// No plugin has the name.
@@ -107,8 +107,8 @@ impl PluginRegistry {
         Self::scan_all(&[])
     }
 
-    /// Checks all files `*.so` and `*.dylib` in a directory. [`PluginRegistry::directory_error`] returns the
-    /// error if the directory cannot be read.
+    /// Checks every `*.so` and `*.dylib` file in a directory. If the directory can't be read,
+    /// [`PluginRegistry::directory_error`] says why.
     #[must_use]
     pub fn scan(directory: &Path) -> Self {
         Self::scan_all(&[directory.to_owned()])
@@ -123,6 +123,8 @@ impl PluginRegistry {
         let is_static = cfg!(target_feature = "crt-static");
 
         let mut registry = Self { is_static, ..Self::default() };
+
+        // Scanning a directory twice would make each of its plugins ambiguous.
         let mut seen = BTreeSet::new();
         for directory in directories {
             if seen.insert(directory.canonicalize().unwrap_or_else(|_| directory.clone())) {
@@ -163,9 +165,9 @@ impl PluginRegistry {
         Ok(self)
     }
 
-    /// Enables plugin processes, and sets the program that they execute: `cluster-host`, or another program
-    /// that calls [`run_plugin_process`](crate::run_plugin_process) at the beginning of `main`. Without it,
-    /// all plugins run in-process.
+    /// Enables plugin processes, and sets the program that they execute: `cluster-host`, or any program that
+    /// calls [`run_plugin_process`](crate::run_plugin_process) at the start of `main`. Without this, all
+    /// plugins run in-process.
     #[must_use]
     #[cfg(feature = "loader")]
     pub fn with_plugin_process(mut self, program: &Path) -> Self {
@@ -173,15 +175,15 @@ impl PluginRegistry {
         self
     }
 
-    /// Sets the file with the hashes of the plugins that were installed with this program, in the format of `sha256sum`.
+    /// Sets the file that lists the hashes of the plugins installed with this program, in `sha256sum` format.
     #[must_use]
     pub fn with_shipped_list(mut self, path: &Path) -> Self {
         self.shipped = ShippedList::new(Some(path));
         self
     }
 
-    /// Keeps the secret of the cluster from other plugins: they run in processes of their own by default, which cannot
-    /// read these paths.
+    /// Keeps the cluster secret from third-party plugins. By default, they then run in separate processes
+    /// that can't read these paths.
     pub fn protect_secret(&mut self, paths: Vec<PathBuf>) {
         self.has_secret = true;
         self.hide(paths);
@@ -193,7 +195,7 @@ impl PluginRegistry {
         self.hidden.extend(paths);
     }
 
-    /// Checks that a plugin may receive the secret of the cluster. Call [`PluginRegistry::protect_secret`] first.
+    /// Checks that a plugin may receive the cluster secret. Call [`PluginRegistry::protect_secret`] first.
     ///
     /// # Errors
     /// The plugin is neither built in, nor in the list of [`PluginRegistry::with_shipped_list`].
@@ -201,6 +203,7 @@ impl PluginRegistry {
         if !matches!(source, Source::File(plugin) if self.shipped.verify(plugin).is_none()) {
             return Ok(());
         }
+
         let list = self.shipped.path().map(|path| format!(", according to {}", path.display()));
         let message = format!(
             "{source} does not receive the secret of the cluster: it was not installed with this program{}",
@@ -218,7 +221,7 @@ impl PluginRegistry {
         }
     }
 
-    /// Returns an error if this program is linked statically, and has plugin files or `[plugins]`.
+    /// Returns an error if this program is statically linked, but has plugin files or `[plugins]`.
     #[must_use]
     pub fn static_link_error(&self, config: &PluginsConfig) -> Option<Reason> {
         let (cause, fix) = match self.files().first() {
@@ -237,7 +240,7 @@ impl PluginRegistry {
         &self.pins
     }
 
-    /// Returns the names of the pins whose version is not installed.
+    /// Returns the pins whose version isn't installed.
     #[must_use]
     pub fn missing_pins(&self) -> &[String] {
         &self.missing_pins
@@ -260,13 +263,13 @@ impl PluginRegistry {
         inspect(path)
     }
 
-    /// Returns why some or all files of the plugin directory were not checked.
+    /// Returns why some or all files in a plugin directory weren't checked.
     #[must_use]
     pub fn directory_error(&self) -> Option<&DirectoryError> {
         self.directory_error.as_ref()
     }
 
-    /// Returns the files of the plugin directory, sorted by name.
+    /// Returns the files in the plugin directories, sorted by name.
     #[must_use]
     pub fn files(&self) -> &[PluginFile] {
         &self.files
@@ -284,8 +287,8 @@ impl PluginRegistry {
         self.builtins.iter().map(Source::Builtin).chain(files.map(Source::File))
     }
 
-    /// Returns all strategies and connectors with their plugins, sorted by kind and name. Several files can
-    /// have the same name. Those that another plugin replaces are left out.
+    /// Returns every strategy and connector with its plugin, sorted by kind and name. A name appears more
+    /// than once if it's ambiguous, but overridden ones are left out.
     #[must_use]
     pub fn exports(&self) -> Vec<(&ExportId, Source<'_>)> {
         let mut exports: Vec<_> = self
@@ -297,20 +300,20 @@ impl PluginRegistry {
         exports
     }
 
-    /// Whether a plugin has a strategy or connector, and no other plugin replaces it.
+    /// Whether a plugin has a strategy or connector that no other plugin overrides.
     #[must_use]
     pub fn provides(&self, source: Source<'_>, kind: ExportKind, name: &str) -> bool {
         source.manifest().exports(kind, name)
             && self.exporters(kind, name).into_iter().all(|other| precedence(other) <= precedence(source))
     }
 
-    /// Returns the plugin whose strategy or connector of this name another plugin replaces.
+    /// Returns the plugin whose strategy or connector of this name is overridden by another.
     #[must_use]
     pub fn replaced(&self, kind: ExportKind, name: &str) -> Option<Source<'_>> {
         self.exporters(kind, name).into_iter().find(|source| !self.provides(*source, kind, name))
     }
 
-    /// Returns how to get a plugin, for a program that has no strategy.
+    /// Returns advice on getting a plugin, for a program that has no strategies at all.
     #[must_use]
     pub fn missing_plugin_help(&self) -> String {
         match self.directories.last() {
@@ -343,6 +346,7 @@ impl PluginRegistry {
                 cause: LookupErrorCause::NotInstalled,
             });
         }
+
         match found.as_slice() {
             [] => Err(self.unknown(kind, name)),
             [source] => Ok(*source),
@@ -363,9 +367,12 @@ impl PluginRegistry {
         self.sources().filter(|source| source.manifest().exports(kind, name)).collect()
     }
 
+    /// Lists and checks the files from scratch, under the current pins.
     fn check_files(&mut self) {
+        // The files may have changed, so forget which ones were verified.
         self.shipped = ShippedList::new(self.shipped.path());
         self.directory_error = None;
+
         let mut paths = Vec::new();
         for directory in &self.directories {
             if let Err(error) = scan::list(directory, &mut paths) {
@@ -374,6 +381,7 @@ impl PluginRegistry {
         }
         paths.retain(|path| !self.ignored.contains(path));
 
+        // A static program rejects every file, so its pins have nothing to select.
         if self.pins.is_empty() || self.is_static {
             paths.retain(|path| is_plugin_file(path));
             self.files =
@@ -384,6 +392,7 @@ impl PluginRegistry {
         }
     }
 
+    /// Builds the error for a name that no plugin has, with the likely causes and the most useful fix.
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
         let exports = self.exports();
         let names: BTreeSet<&str> = exports
@@ -391,11 +400,17 @@ impl PluginRegistry {
             .filter(|(export, _)| export.kind == kind)
             .map(|(export, _)| export.name.as_str())
             .collect();
+
         let mut reasons = Vec::new();
+
+        // The name may belong to a connector when a strategy was wanted, or the other way around.
         if let Some((other, _)) = exports.iter().find(|(export, _)| export.name == name) {
             reasons.push(format!("{name:?} is a {}", other.kind));
         }
         let similar = cluster_sdk::config::nearest(name, names.iter().copied());
+
+        // A static program has no use for a plugin directory. Its linking is only worth mentioning if nothing
+        // else explains the name.
         if !self.is_static || !self.files().is_empty() {
             reasons.extend(self.directory_error().map(ToString::to_string));
         } else if similar.is_none()
@@ -404,6 +419,8 @@ impl PluginRegistry {
         {
             reasons.push(RejectReason::StaticProgram.to_string());
         }
+
+        // One of the rejected files may be the plugin that the user is after.
         let rejected: Vec<_> = self.files().iter().filter_map(|file| file.result.as_ref().err()).collect();
         for RejectedPlugin { path, reason } in rejected.iter().take(REJECTED_SHOWN_MAX) {
             reasons.push(format!("{} is not loaded: {reason}", path.display()));
@@ -411,10 +428,13 @@ impl PluginRegistry {
         if rejected.len() > REJECTED_SHOWN_MAX {
             reasons.push(format!("{} plugin files are not loaded in total", rejected.len()));
         }
+
         let mut message = format!("no plugin has the {kind} {name:?}");
         if !reasons.is_empty() {
             message = format!("{message}: {}", reasons.join(", "));
         }
+
+        // A similar name suggests a typo, which is likelier than a problem with some rejected file.
         let rejected_help = rejected.iter().find_map(|rejected| rejected.help());
         let help = match rejected_help {
             Some(help) if similar.is_none() => help,
@@ -430,6 +450,7 @@ impl PluginRegistry {
             Some(recipe) if kind == ExportKind::Strategy && rejected.is_empty() => recipe.to_owned(),
             _ => help,
         };
+
         let cause = LookupErrorCause::Unknown { has_similar: similar.is_some() };
         LookupError { message, help, cause }
     }
@@ -456,7 +477,7 @@ fn precedence(source: Source<'_>) -> u8 {
     }
 }
 
-/// Returns how to use a source that other tools have under this name.
+/// Returns advice for a strategy name that users know from other tools.
 fn recipe(strategy: &str) -> Option<&'static str> {
     Some(match strategy.to_ascii_lowercase().as_str() {
         "consul" => "use the strategy `http`, with the recipe in docs/strategies/consul.md",

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::inspect::ContentHash;
 
-/// Largest manifest. A real one has about 150 bytes for each platform.
+/// The largest manifest that is accepted. A real one has about 150 bytes per platform.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 * 1024;
 
 /// A manifest's entry for one platform.

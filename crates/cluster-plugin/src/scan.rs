@@ -1,4 +1,4 @@
-//! Lists the files of a plugin directory.
+//! Lists the files in a plugin directory.
 //!
 //! | name | content |
 //! |---|---|
@@ -13,7 +13,7 @@ use std::{
 
 use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin};
 
-/// Limit of the number of plugin files in a directory. Other files are ignored.
+/// How many plugin files a directory may have. Any beyond that are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
 
 /// A `*.so` or `*.dylib` file in the plugin directory, or a pinned version of one.
@@ -25,7 +25,7 @@ pub struct PluginFile {
     pub result: Result<InspectedPlugin, RejectedPlugin>,
 }
 
-/// Why some or all files of a plugin directory were not checked. Built-in plugins work nevertheless.
+/// Why some or all files in a plugin directory weren't checked. Built-in plugins still work.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirectoryError {
@@ -34,7 +34,7 @@ pub enum DirectoryError {
     Unreadable {
         /// The directory.
         directory: PathBuf,
-        /// Error of the system.
+        /// The operating system's error.
         #[source]
         error: io::Error,
     },
@@ -51,7 +51,8 @@ pub enum DirectoryError {
     },
 }
 
-/// Whether a path has the extension of a plugin file. That of another system counts too, so that its error is shown.
+/// Whether a path has a plugin file's extension. Another system's extension counts too, so that the user gets
+/// an error for that file.
 #[must_use]
 pub fn is_plugin_file(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "so" || extension == "dylib")
@@ -63,7 +64,7 @@ pub fn version_hash(path: &Path) -> Option<ContentHash> {
     path.extension()?.to_str()?.parse().ok()
 }
 
-/// Adds the plugin files and the installed versions of a directory to `paths`, sorted by name.
+/// Adds a directory's plugin files and installed versions to `paths`, sorted by name.
 pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), DirectoryError> {
     let entries = fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
     let mut entries: Vec<PathBuf> =
@@ -74,10 +75,13 @@ pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), Dir
     for path in entries {
         let is_plugin = is_plugin_file(&path);
         files += usize::from(is_plugin);
+
+        // Versions don't count toward the limit, because they're only opened if a pin selects them.
         if (is_plugin && files <= PLUGIN_FILES_MAX) || version_hash(&path).is_some() {
             paths.push(path);
         }
     }
+
     if files > PLUGIN_FILES_MAX {
         return Err(DirectoryError::TooMany { directory: directory.to_owned(), files });
     }

@@ -1,4 +1,4 @@
-//! Origin of a plugin: a file, or this program.
+//! Where a plugin comes from: a file, or this program.
 
 use std::{fmt, path::Path};
 
@@ -40,7 +40,7 @@ pub enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Returns the name, version and exports of the plugin.
+    /// Returns the plugin's name, version and exports.
     #[must_use]
     pub fn manifest(&self) -> &'a PluginManifest {
         match self {
@@ -67,7 +67,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Checks the function tables of the plugin.
+    /// Checks that the plugin's function tables match this program's.
     pub(crate) fn check_tables(&self, entry: &'static PluginEntry) -> Result<LoadedPlugin, LoadError> {
         LoadedPlugin::from_entry(entry)
             .map_err(|error| LoadError::Layout { plugin: self.to_string(), message: error.to_string() })

@@ -1,4 +1,5 @@
-//! The request of the check `http`. The client of the SDK would use proxies, and hides its connections.
+//! The HTTP health check. It doesn't use the SDK's client, which honors proxy settings and hides its
+//! connections.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,8 @@ use crate::{
     net::{Socket, TlsClient},
 };
 
-/// Part of a response that is read, and number of redirects that are followed. Kubernetes has the same limits.
+/// How much of a response is read, and how many redirects are followed. Kubernetes probes have the same
+/// limits.
 const BODY_BYTES_MAX: usize = 10 * 1024;
 const REDIRECTS_MAX: usize = 10;
 
@@ -32,17 +34,17 @@ pub(super) struct HttpCheck {
     headers: BTreeMap<String, Secret>,
     /// Present for `https`.
     tls: Option<TlsClient>,
-    /// Whether the last check has ended with a redirect to another server.
+    /// Whether the last check ended at a redirect to another server, so that we warn only once.
     is_redirected: bool,
 }
 
-/// Idle connection. It is closed when this is dropped.
+/// An idle connection to the application. Dropping it closes it.
 pub(super) struct IdleConnection {
     _sender: SendRequest<String>,
     driver: Fuse<BoxFuture<'static, ()>>,
 }
 
-/// The application has answered, with a status that fails the check.
+/// The application answered, but with a status that fails the check.
 #[derive(Debug, thiserror::Error)]
 #[error("HTTP status {0}")]
 pub(super) struct StatusError(pub(super) StatusCode);
@@ -54,7 +56,7 @@ struct Response {
 }
 
 impl HttpCheck {
-    /// Returns `None` for another kind of check.
+    /// Returns `None` if this isn't an HTTP check.
     pub(super) fn new(config: &CheckConfig) -> Option<Self> {
         let url = config.url()?;
         let tls =
@@ -62,26 +64,32 @@ impl HttpCheck {
         Some(Self { url, headers: config.headers.clone(), tls, is_redirected: false })
     }
 
-    /// Sends the request on a new connection. If it `keeps` the connection, and the server does too, returns it.
+    /// Sends the request on a new connection. Returns that connection if it's asked to keep it and the server
+    /// leaves it open too.
     pub(super) async fn get(&mut self, keeps: bool) -> anyhow::Result<Option<IdleConnection>> {
         let headers = self.headers(keeps).await?;
-        // The server builds its redirects from the header `host`.
+        // The server builds its redirects from the `host` header, so resolve them against that.
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let mut url =
             Url::parse(&format!("{}://{host}{}", self.url.scheme(), &self.url[Position::BeforePath..]))
                 .map_err(|error| anyhow!("the header host is not valid: {error}"))?;
+
+        // The header may omit the port, so the same server can go by any of three origins.
         let mut with_port = url.clone();
         with_port.set_port(self.url.port_or_known_default()).unwrap_or_default();
         let origins = [url.origin(), with_port.origin(), self.url.origin()];
+
         for _ in 0..=REDIRECTS_MAX {
             let Response { status, location, connection } = self.send(&url, headers.clone()).await?;
             if !status.is_success() && !status.is_redirection() {
                 bail!(StatusError(status));
             }
+
             let location = if status.is_redirection() { location } else { None };
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
             match target.map_err(|error| anyhow!("HTTP status {status} with an invalid location: {error}"))? {
                 Some(target) if origins.contains(&target.origin()) => url = target,
+                // Either the final response, or a redirect to another server. Both pass.
                 other => {
                     self.note_redirect(other.as_ref());
                     return Ok(connection);
@@ -98,6 +106,8 @@ impl HttpCheck {
         if !keeps {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
+
+        // A secret may live in a file, so reading it can block.
         for (name, secret) in self.headers.clone() {
             let value = spawn_blocking(move || secret.reveal()).await?;
             let value = value.map_err(|error| anyhow!("header {name}: {error}"))?;
@@ -107,7 +117,7 @@ impl HttpCheck {
         Ok(headers)
     }
 
-    /// Requests a URL from the address of the configuration.
+    /// Requests `url`. The connection always goes to the configured address, whatever host the URL names.
     async fn send(&mut self, url: &Url, headers: HeaderMap) -> anyhow::Result<Response> {
         let port = self.url.port_or_known_default().unwrap_or_default();
         let stream =
@@ -117,18 +127,24 @@ impl HttpCheck {
             Some(tls) => tls.connect(url.host_str().unwrap_or_default(), stream).await?,
             None => Socket::Tcp(stream),
         };
+
         let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await?;
         let mut driver = driver.map(drop).boxed().fuse();
         let mut request =
             Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
         let is_closing = headers.contains_key(header::CONNECTION);
         *request.headers_mut() = headers;
+
         let exchange = async {
             let (head, body) = sender.send_request(request).await?.into_parts();
-            // Servers log an error if a client closes the connection before the end of a short body.
+            // Read the body, because servers log an error if the client hangs up in the middle of a short
+            // one.
             let is_read = axum::body::to_bytes(axum::body::Body::new(body), BODY_BYTES_MAX).await.is_ok();
             Ok::<_, hyper::Error>((head, is_read && !is_closing && sender.ready().await.is_ok()))
         };
+
+        // hyper only makes progress while its driver is polled. If the driver finishes first, the exchange
+        // still has the result.
         let drive = async {
             (&mut driver).await;
             std::future::pending().await
@@ -137,6 +153,7 @@ impl HttpCheck {
             result = exchange => result?,
             never = drive => never,
         };
+
         let connection = is_open.then(|| IdleConnection { _sender: sender, driver });
         Ok(Response {
             status: head.status,
@@ -146,11 +163,13 @@ impl HttpCheck {
     }
 
     fn note_redirect(&mut self, target: Option<&Url>) {
-        if let (false, Some(target)) = (std::mem::replace(&mut self.is_redirected, target.is_some()), target)
+        let was_redirected = std::mem::replace(&mut self.is_redirected, target.is_some());
+        if let Some(target) = target
+            && !was_redirected
         {
             warn!(
                 to = target.origin().ascii_serialization(),
-                help = "set `http` of [node.check] to a URL that answers itself",
+                help = "set `http` in [node.check] to a URL that answers without a redirect",
                 "check passes without following a redirect to another scheme, host or port"
             );
         }
@@ -158,7 +177,7 @@ impl HttpCheck {
 }
 
 impl IdleConnection {
-    /// Waits until the server has closed the connection. It is cancel safe.
+    /// Waits until the server closes the connection. Cancel safe.
     pub(super) async fn closed(&mut self) {
         if !self.driver.is_terminated() {
             (&mut self.driver).await;

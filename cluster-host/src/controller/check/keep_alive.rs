@@ -1,8 +1,9 @@
-//! Keeps the connection of the last check open, because the kernel closes it when the application crashes.
+//! Notices a crash immediately by keeping the last check's connection open: the kernel closes it when the
+//! application dies.
 //!
-//! Each check still opens a new connection, which shows that the application accepts clients. An open connection
-//! blocks a server that serves one client at a time. So it stays open only if the server has answered a second
-//! one meanwhile. Otherwise, the next trial follows after a pause that grows to an hour.
+//! Each check still opens a new connection, to prove that the application accepts clients. An idle connection
+//! would block a server that handles one client at a time, though, so we only keep it if the server answers a
+//! second one in the meantime. If that trial fails, we repeat it with a backoff of up to an hour.
 
 use std::{pin::pin, time::Duration};
 
@@ -11,11 +12,13 @@ use tokio::time::{Instant, error::Elapsed, sleep, timeout};
 
 use super::http::{HttpCheck, IdleConnection};
 
-/// Time that a check may take beyond twice its last duration, before the open connection is closed.
+/// How far a check may exceed twice its last duration before we blame the idle connection and close it.
 const DELAY_MAX: Duration = Duration::from_millis(50);
-/// Wait after the end of the connection. The kernel may close the listening socket of a process a moment later.
+/// How long to wait once the connection has closed. The kernel may close a dead process's listening socket a
+/// moment later.
 const CLOSING_DELAY: Duration = Duration::from_millis(10);
-/// First pause. An application that has just started may only be slow, so by default the next check repeats the trial.
+/// The first backoff. A freshly started application may just be slow, so by default the very next check tries
+/// again.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 const PAUSE_FACTOR: u32 = 4;
@@ -25,17 +28,17 @@ pub(super) struct KeepAlive {
     timeout: Duration,
     connection: Option<IdleConnection>,
     state: State,
-    /// Pause after the next failed trial.
+    /// The backoff after the next failed trial.
     pause: Duration,
-    /// Duration of the last check.
+    /// How long the last check took.
     duration: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// One refused connection does not count, so an early check would have no use.
+    /// A single refused connection doesn't fail this check, so there's no point in checking early.
     Off,
-    /// From this time, a connection is kept for a trial. Its success leads to `Harmless`.
+    /// From this time on, a connection is kept for a trial. Success leads to `Harmless`.
     Untested(Instant),
     /// The server answers while a connection is open. A slow or failed check leads to `Untested`.
     Harmless,
@@ -47,7 +50,8 @@ impl KeepAlive {
         Self { http, timeout, connection: None, state, pause: PAUSE_MIN, duration: Duration::ZERO }
     }
 
-    /// Runs the check. The time for which the previous connection may have blocked it is not part of its time-out.
+    /// Runs the check. Time during which the idle connection may have blocked it doesn't count toward the
+    /// timeout.
     pub(super) async fn check(&mut self) -> Result<anyhow::Result<()>, Elapsed> {
         let keeps = match self.state {
             State::Off => false,
@@ -56,11 +60,16 @@ impl KeepAlive {
         };
         let mut request = pin!(self.http.get(keeps));
         let mut started = Instant::now();
-        let (mut early, mut is_harmless) = (None, None);
+
+        // The trial: does the server answer promptly while the previous connection is still open?
+        let mut early = None;
+        let mut is_harmless = None;
         if let Some(mut previous) = self.connection.take() {
             early = timeout(self.timeout.min(2 * self.duration + DELAY_MAX), &mut request).await.ok();
             is_harmless = Some(matches!(early, Some(Ok(_))) && previous.closed().now_or_never().is_none());
         }
+
+        // The previous connection is closed by now, so a blocked request gets its full timeout.
         let result = if let Some(result) = early {
             Ok(result)
         } else {
@@ -68,6 +77,7 @@ impl KeepAlive {
             timeout(self.timeout, request).await
         };
         self.duration = started.elapsed();
+
         match is_harmless {
             Some(true) => (self.state, self.pause) = (State::Harmless, PAUSE_MIN),
             Some(false) => {
@@ -76,25 +86,27 @@ impl KeepAlive {
             }
             None => {}
         }
-        Ok(result?
-            .map(|connection| self.connection = if is_harmless == Some(false) { None } else { connection }))
+
+        let connection = result?;
+        Ok(connection.map(|idle| self.connection = if is_harmless == Some(false) { None } else { idle }))
     }
 
-    /// Runs the trial immediately, if the last check has kept a connection for it. Its failure does not count.
+    /// Runs the trial right away if the last check kept a connection for it. A failure doesn't count as a
+    /// failed check.
     pub(super) async fn verify(&mut self) {
         if self.connection.is_some() && self.state != State::Harmless {
             drop(self.check().await);
         }
     }
 
-    /// Forgets the trials, because the application has ended.
+    /// Forgets past trials, because the application has exited.
     pub(super) fn reset(&mut self) {
         if self.state != State::Off {
             (self.state, self.pause) = (State::Untested(Instant::now()), PAUSE_MIN);
         }
     }
 
-    /// Waits until the server closes the connection. Returns `None` if there is none. It is cancel safe.
+    /// Waits until the server closes the idle connection. Returns `None` if there isn't one. Cancel safe.
     pub(super) async fn closed(&mut self) -> Option<()> {
         self.connection.as_mut()?.closed().await;
         self.connection = None;

@@ -1,4 +1,4 @@
-//! Runs the check of the local application.
+//! Runs the local application's health check, and detects when the application restarts.
 
 mod http;
 mod keep_alive;
@@ -27,48 +27,50 @@ use self::{
 };
 use crate::{config::CheckConfig, platform};
 
-/// Number of consecutive failures that count by default.
+/// How many checks in a row must fail by default.
 const THRESHOLD_DEFAULT: u32 = 2;
-/// Shortest time between two changes of the reason. Each causes an event at all nodes, and the output of a
-/// command may differ each time.
+/// The shortest time between two changes of the failure reason. Each change causes an event on every node,
+/// and a command may print something different each time.
 const REASON_INTERVAL: Duration = Duration::from_secs(10);
-/// Wait before the last check. An application that receives its signal together with the daemon needs a moment
+/// The delay before the final check. An application that is signaled together with the daemon needs a moment
 /// to close its port.
 const LAST_CHECK_DELAY: Duration = Duration::from_millis(200);
-/// Longest time for the last check, so that a long `timeout` does not delay the stop.
+/// Caps the final check, so that a long `timeout` doesn't hold up the shutdown.
 const LAST_CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// Whether the application passes its check, or why it does not.
 pub(super) type CheckResult = Result<(), Reason>;
 
-/// Finding of a running check.
+/// What a running check reports.
 #[derive(Debug)]
 pub(super) enum CheckEvent {
-    /// The first result, or a change of it.
+    /// The first result, or a change.
     Result(CheckResult),
-    /// The application has ended: it refuses connections, its command fails, or it has a new socket.
+    /// The application has exited: it refuses connections, its check command fails, or it has a new listening
+    /// socket.
     Ended,
-    /// The draining application listens with these sockets.
+    /// The draining application is listening on these sockets.
     Sockets(BTreeSet<u64>),
-    /// The check passes for the first time, or after the end of the application. `ends` is the draining that
-    /// began before this start.
+    /// The check passes for the first time, or for the first time since the application exited. `ends` is the
+    /// drain that was requested before this start.
     Started { ends: Draining },
 }
 
-/// Number of the last request to drain, while the node drains.
+/// While the node drains, the serial number of the latest drain request.
 pub(super) type Draining = Option<u64>;
 
-/// What a check has to know about the application when it starts.
+/// What a new check needs to know about the application.
 #[derive(Debug)]
 pub(super) struct Application {
-    /// Whether it counts as passing. If not, the first failure counts.
+    /// Whether it currently counts as healthy. If not, the first failure is reported without waiting for the
+    /// threshold.
     pub(super) has_passed: bool,
     pub(super) draining: Draining,
-    /// Sockets with which it listened while it drained.
+    /// The sockets that it listened on while draining.
     pub(super) sockets: BTreeSet<u64>,
 }
 
-/// A running check. It ends when this is dropped.
+/// A running check. Dropping it stops the check.
 #[derive(Debug)]
 pub(super) struct Checker {
     pub(super) config: CheckConfig,
@@ -78,7 +80,7 @@ pub(super) struct Checker {
     _task: JoinSet<Option<()>>,
 }
 
-/// Why one check has failed.
+/// Why a single attempt failed.
 struct Failure {
     cause: String,
     is_refused: bool,
@@ -86,7 +88,8 @@ struct Failure {
 }
 
 impl Checker {
-    /// Starts the check. While the node drains, it also watches the sockets at the application's `port`.
+    /// Starts the check. While the node drains, it also watches the sockets listening on the application's
+    /// `port`.
     pub(super) fn start(config: CheckConfig, port: Option<u16>, application: Application) -> Self {
         let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
@@ -95,18 +98,19 @@ impl Checker {
         Self { config, port, events, draining, _task: task }
     }
 
-    /// Follows the draining of the node. Each request causes a check, which shows the start that it is about.
+    /// Tells the check about a drain. Each request triggers a check, which pins down the run of the
+    /// application that the request applies to.
     pub(super) fn set_draining(&self, draining: Draining) {
         self.draining.send_if_modified(|old| std::mem::replace(old, draining) != draining);
     }
 
-    /// Waits for the next event. It is cancel safe.
+    /// Waits for the next event. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<CheckEvent> {
         self.events.recv().await
     }
 }
 
-/// Checks once more, because the daemon stops. Returns whether the application passes.
+/// Checks one last time while the daemon shuts down, and returns whether the application passes.
 pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
     sleep(LAST_CHECK_DELAY).await;
     let mut http = HttpCheck::new(config);
@@ -114,6 +118,7 @@ pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
     matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
 }
 
+/// Checks at every interval until the receiver of `events` is dropped.
 async fn repeat(
     config: CheckConfig,
     port: Option<u16>,
@@ -123,17 +128,21 @@ async fn repeat(
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    // A refused connection fails the check at once, unless the user explicitly asked for several failures.
     let threshold = config.failure_threshold.map_or(THRESHOLD_DEFAULT, Into::into);
     let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
     let mut keep_alive =
         HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
+
     let Application { has_passed, draining: mut current, mut sockets } = application;
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
     let mut is_extra = false;
+
     loop {
-        // An extra check follows the end of the open connection, at most once between two other checks.
+        // Losing the idle connection triggers an extra check, but at most one between two regular ones.
         is_extra = tokio::select! {
             Ok(()) = draining.changed() => false,
             _ = ticks.tick() => false,
@@ -141,7 +150,7 @@ async fn repeat(
         };
         let now = Instant::now();
         let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
-        // A draining application often restarts between two checks, which only its sockets show.
+        // A draining application often restarts between two checks, and only its new sockets give that away.
         match (current, port) {
             (Some(_), Some(port)) => {
                 let found =
@@ -163,19 +172,27 @@ async fn repeat(
         failures = match &result {
             Ok(()) => 0,
             Err(_) if is_refused && is_refusal_final => threshold,
-            // A server that replaces its workers may fail for a moment.
+            // A server that is replacing its workers may fail for a moment, so extra checks don't count.
             Err(_) => failures.saturating_add((!is_extra).into()),
         };
+
+        // Only a refusal or a failing command suggests that the process is gone. A timeout or an error status
+        // says nothing about restarts.
         let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
-        if (has_ended || result.is_ok()) && is_running.replace(result.is_ok()) != Some(result.is_ok()) {
+        if (has_ended || result.is_ok()) && is_running != Some(result.is_ok()) {
+            is_running = Some(result.is_ok());
             let event = if has_ended { CheckEvent::Ended } else { CheckEvent::Started { ends: previous } };
             events.send(event).await.ok()?;
         }
+
         let result = result.map_err(|failure| {
             ReasonCode::CheckFailed
                 .because(format!("its check fails: {}", failure.cause))
                 .with_help(failure.help)
         });
+
+        // A flip between passing and failing is reported at once. A new reason for the same failure is
+        // rate-limited.
         let is_change = reported.as_ref().is_none_or(|(last, at)| {
             last.is_ok() != result.is_ok() || (*last != result && now >= *at + REASON_INTERVAL)
         });
@@ -183,6 +200,7 @@ async fn repeat(
             events.send(CheckEvent::Result(result.clone())).await.ok()?;
             reported = Some((result, now));
         }
+
         match &mut keep_alive {
             Some(keep_alive) if is_refused => keep_alive.reset(),
             Some(keep_alive) => keep_alive.verify().await,
@@ -191,12 +209,14 @@ async fn repeat(
     }
 }
 
+/// Runs the check once, and adds a suggested fix to a failure.
 async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
     let result = match keep_alive {
         Some(keep_alive) => keep_alive.check().await,
         None => timeout(config.timeout.get(), check_once(config, None)).await,
     };
     let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
+
     result.map_err(|error| {
         let is_refused =
             error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused);
@@ -208,7 +228,7 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
             None if is_refused => {
                 "start the application; it must listen at the address of the check, not only on loopback"
             }
-            _ => "see the log of the application, or correct [node.check]",
+            _ => "check the application's log, or fix [node.check]",
         };
         Failure { cause: error.to_string(), is_refused, help }
     })

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use super::http::HttpCheck;
 use crate::config::CheckConfig;
 
-/// Runs a check of any kind. The caller sets the time limit.
+/// Runs a check of any kind. The caller enforces the timeout.
 pub(super) async fn check_once(config: &CheckConfig, http: Option<&mut HttpCheck>) -> anyhow::Result<()> {
     if let Some(http) = http {
         http.get(false).await?;

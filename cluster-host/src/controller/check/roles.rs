@@ -1,7 +1,8 @@
 //! Runs the checks that give the local node its roles.
 //!
-//! A node loses a role with the first failed check, and gains it only with the second passed one. So if two nodes never
-//! pass at the same time, the old holder gives the role up before the new one claims it.
+//! A node loses a role at the first failed check, but needs two passes in a row to gain it. As long as two
+//! nodes never pass at the same time, the old holder therefore gives the role up before the new one claims
+//! it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,24 +16,24 @@ use tracing::info;
 use super::{http::HttpCheck, once::check_once};
 use crate::config::CheckConfig;
 
-/// Number of consecutive passed checks with which a node gains a role.
+/// How many checks in a row must pass before the node gains a role.
 const PASSES_MIN: u32 = 2;
-/// Number of consecutive timeouts with which it loses one. A single one only shows that the application is busy.
+/// How many timeouts in a row make it lose one. A single timeout only shows that the application is busy.
 const TIMEOUTS_MAX: u32 = 2;
-/// Time between two looks at the clock. If one of them is late by as much again, the daemon was paused. Together they
-/// are no longer than a rival needs for its second check.
+/// How often to look at the clock. If a look is late by this much again, the daemon was paused. The two
+/// together are no longer than a rival needs for its second check.
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Finding of a [`RoleChecker`].
+/// What a [`RoleChecker`] reports.
 #[derive(Debug)]
 pub(crate) enum RoleEvent {
-    /// The first result for a role, or a change of it.
+    /// The first result for a role, or a change.
     Result { role: String, is_held: bool },
-    /// The daemon was paused, so the roles may have moved without its noticing.
+    /// The daemon was paused, so roles may have moved without it noticing.
     Paused,
 }
 
-/// The running checks of all roles. They end when this is dropped.
+/// The running checks for all roles. Dropping this stops them.
 #[derive(Debug)]
 pub(crate) struct RoleChecker {
     pub(crate) configs: BTreeMap<String, CheckConfig>,
@@ -42,7 +43,7 @@ pub(crate) struct RoleChecker {
 }
 
 impl RoleChecker {
-    /// Starts the checks. For a role that the node `has_held` until now, the first result decides.
+    /// Starts the checks. For a role that the node `has_held` so far, a single pass is enough to keep it.
     pub(crate) fn start(configs: BTreeMap<String, CheckConfig>, has_held: impl Fn(&str) -> bool) -> Self {
         let (sender, results) = mpsc::channel(1);
         let mut tasks = JoinSet::new();
@@ -52,9 +53,10 @@ impl RoleChecker {
         Self { configs, results, watchdog_at: Instant::now() + WATCHDOG_INTERVAL, _tasks: tasks }
     }
 
-    /// Waits for the next event. It is cancel safe.
+    /// Waits for the next event. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<RoleEvent> {
         loop {
+            // The watchdog goes first, because a result that was queued before a pause is stale.
             tokio::select! {
                 biased;
                 () = sleep_until(self.watchdog_at) => {}
@@ -69,6 +71,7 @@ impl RoleChecker {
     }
 }
 
+/// Checks one role at every interval until the receiver of `results` is dropped.
 async fn repeat(
     role: String,
     config: CheckConfig,
@@ -81,6 +84,7 @@ async fn repeat(
     let mut passes = if has_held { PASSES_MIN } else { 0 };
     let mut failures = 0_u32;
     let mut reported = None;
+
     loop {
         ticks.tick().await;
         let result = timeout(config.timeout.get(), check_once(&config, http.as_mut())).await;
@@ -91,6 +95,8 @@ async fn repeat(
         } else {
             let threshold_default = if result.is_err() { TIMEOUTS_MAX } else { 1 };
             failures = failures.saturating_add(1);
+
+            // The threshold only lets a holder keep its role. Any failure sets a candidate back to zero.
             let stays = reported == Some(true)
                 && failures < config.failure_threshold.map_or(threshold_default, Into::into);
             if !stays {
@@ -99,10 +105,12 @@ async fn repeat(
             stays
         };
 
-        if reported.replace(is_held) != Some(is_held) {
+        if reported != Some(is_held) {
+            reported = Some(is_held);
             match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Err(error) => info!(role, err = %error, "node does not have the role"),
                 Ok(()) if is_held => info!(role, "node has the role"),
+                // The first pass, which isn't enough yet.
                 Ok(()) => {}
             }
             results.send(RoleEvent::Result { role: role.clone(), is_held }).await.ok()?;

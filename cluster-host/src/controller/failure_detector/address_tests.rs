@@ -1,7 +1,9 @@
-//! Finds the addresses at which a living member cannot be reached, as after the loss of one of its networks.
+//! Finds the addresses at which a live member can't be reached, for example after it loses one of its
+//! networks.
 //!
-//! The detector needs only one path to a member, and clients may use another. So the members take turns, and each one
-//! with several paths receives a TCP connection attempt on all of them. Any answer counts, also a refusal.
+//! The detector only needs one path to a member, but clients may use another. So the members take turns, and
+//! each one with several addresses gets a TCP connection attempt on all of them. Any answer counts, even a
+//! refusal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,29 +21,30 @@ use super::streams::test_port;
 use crate::net::host_and_port;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of members that take their turn in one interval.
+/// How many members take their turn per interval.
 const MEMBERS_MAX: usize = 32;
-/// Maximum number of tested addresses of a member.
+/// How many of a member's addresses are tested.
 const ADDRESSES_MAX: usize = 4;
-/// Time for one attempt. Linux repeats a lost SYN after one second.
+/// The timeout for one attempt. Linux resends a lost SYN after one second.
 const ATTEMPT_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
 pub(super) struct AddressTests {
     members: BTreeMap<NodeName, Paths>,
-    /// Member with the last turn, and the time of the next turns.
+    /// The member that had the last turn, and when the next turns are due.
     turn: Option<(NodeName, Instant)>,
     tests: JoinSet<(NodeName, Option<Vec<IpAddr>>)>,
 }
 
 #[derive(Debug, Default)]
 struct Paths {
-    /// IP addresses of the member, each with the port of its application.
+    /// The member's IP addresses, each with its application's port.
     addresses: BTreeMap<IpAddr, Option<u16>>,
-    /// Whether one of them has worked. If none ever has, they may be for the clients of another network.
+    /// Whether any of them has ever worked. If not, they may be meant for clients on another network.
     has_worked: bool,
     /// Whether some are unreachable.
     is_impaired: bool,
+    /// Whether a test is in flight.
     is_tested: bool,
 }
 
@@ -52,6 +55,7 @@ impl AddressTests {
             hosts.filter_map(|(host, port)| Some((host.parse().ok()?, port))).collect();
         let paths = self.members.entry(member.name.clone()).or_default();
         if paths.addresses != addresses {
+            // An address only gets marked unreachable after one has worked, so a mark is evidence of that.
             paths.has_worked = member.evidence.unreachable_hosts.iter().any(|ip| addresses.contains_key(ip));
             paths.addresses = addresses;
         }
@@ -62,7 +66,7 @@ impl AddressTests {
         self.members.remove(name);
     }
 
-    /// Handles the address at which the daemon of a member has answered the detector.
+    /// Records the address at which a member's daemon answered the detector.
     pub(super) fn handle_answer(&mut self, name: &NodeName, daemon: SocketAddr) {
         if let Some(paths) = self.members.get_mut(name) {
             paths.has_worked |= paths.addresses.contains_key(&daemon.ip());
@@ -74,6 +78,8 @@ impl AddressTests {
         if self.turn.as_ref().is_some_and(|(_, due)| now < *due) {
             return;
         }
+
+        // Continue after the last member, or wrap around at the end.
         let last = self
             .turn
             .take()
@@ -82,6 +88,9 @@ impl AddressTests {
         let after_last = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         for (name, paths) in self.members.range_mut(after_last).take(MEMBERS_MAX) {
             self.turn = Some((name.clone(), now + INTERVAL));
+
+            // The detector already covers the address that it uses, so only test members that have others, or
+            // that need to recover.
             if !paths.is_tested
                 && detector.is_alive(name)
                 && let Some(daemon) = detector.address(name)
@@ -94,7 +103,7 @@ impl AddressTests {
         }
     }
 
-    /// Waits for the next result: a member, and its unreachable addresses. It is cancel safe.
+    /// Waits for the next result: a member and its unreachable addresses. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<(NodeName, Vec<IpAddr>)> {
         loop {
             let (name, result) = self.tests.join_next().await?.ok()?;
@@ -109,8 +118,8 @@ impl AddressTests {
     }
 }
 
-/// Returns the addresses that fail twice. Returns `None` if no path works both times, because then the machine may be
-/// dead or paused, which the detector decides.
+/// Returns the addresses that fail twice, or `None` if no path works both times. In that case the machine may
+/// be dead or paused, which is for the detector to decide.
 async fn unreachable(
     mut addresses: BTreeMap<IpAddr, Option<u16>>,
     daemon: SocketAddr,
@@ -120,7 +129,8 @@ async fn unreachable(
     if first.is_empty() {
         return Some(Vec::new());
     }
-    // On some networks, a firewall admits only the port of the application.
+
+    // On some networks, a firewall only lets the application's port through.
     let second = addresses.iter().map(|(ip, port)| match port {
         Some(port) if first.contains(ip) => SocketAddr::new(*ip, *port),
         _ => SocketAddr::new(*ip, daemon.port()),

@@ -1,4 +1,5 @@
-//! Runs the [`Guard`] of `disconnect_after` with the parent process, which owns the Erlang connections.
+//! Drives the [`Guard`] behind `disconnect_after`. The parent process owns the Erlang connections, so it
+//! carries out the guard's decisions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,25 +12,26 @@ use cluster_plugin::connectors::stdio;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
-/// Share of the deadline of an attempt in which it may wait. The rest is for the connection.
+/// The share of a dial's deadline that it may spend waiting for permission. The rest is for connecting.
 const WAIT_SHARE: f64 = 0.4;
-/// Time before the warning about an obstacle. Each node that starts or stops is one for a moment.
+/// How long an obstacle must last before we warn. Every node that starts or stops is briefly one.
 const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(in crate::controller) struct GuardRuntime {
     pub(super) guard: Guard,
-    /// Connections that the guard has not received yet. It needs the detector, which may start later.
+    /// Connections that the guard hasn't seen yet. It needs the detector for that, which may start later.
     pub(super) visible_nodes: Option<BTreeSet<NodeName>>,
-    /// Test that the parent process runs.
+    /// The connection test that the parent process is running.
     tests: JoinSet<Option<ConnectionTest>>,
-    /// Attempts to connect that wait for a permission, with the times of their requests.
+    /// Dials that are waiting for permission, and when each was requested.
     held: BTreeMap<NodeName, Vec<(Effect, Instant)>>,
-    /// Attempts that are decided. The controller has not taken them yet.
+    /// Dials that the guard has ruled on, until the controller takes them.
     pub(super) decided: Vec<(Effect, Result<(), Reason>)>,
-    /// Nodes that prevent a closing, each with the time of its warning until that is logged.
+    /// Nodes that prevent closing a connection. Each has the time its warning is due, or `None` once it's
+    /// logged.
     obstacles: BTreeMap<NodeName, Option<Instant>>,
-    /// Whether such a warning was logged since the option was last in effect.
+    /// Whether we have warned since the option was last in effect.
     has_warned: bool,
 }
 
@@ -47,7 +49,7 @@ impl GuardRuntime {
         }
     }
 
-    /// Holds an attempt to connect, until it appears in `decided`.
+    /// Holds a dial back until the guard has ruled on it. It then appears in `decided`.
     pub(in crate::controller) fn hold(&mut self, effect: Effect, is_new: bool, now: Instant) {
         if let Effect::Connect { node, deadline, .. } = &effect {
             self.guard.request_dial(node.name(), is_new, now + deadline.mul_f64(WAIT_SHARE));
@@ -55,13 +57,13 @@ impl GuardRuntime {
         }
     }
 
-    /// Drops the attempts for which a condition is true.
+    /// Drops the dials that match, whether or not they have been ruled on.
     pub(in crate::controller) fn cancel(&mut self, is_cancelled: impl Fn(&Effect) -> bool) {
         self.held.values_mut().for_each(|held| held.retain(|(effect, _)| !is_cancelled(effect)));
         self.decided.retain(|(effect, _)| !is_cancelled(effect));
     }
 
-    /// Returns the result of the running test. It is cancel safe, and returns `None` if no test runs.
+    /// Waits for the running test's result, or returns `None` if there is no test. Cancel safe.
     pub(super) async fn next_test(&mut self) -> Option<Option<ConnectionTest>> {
         Some(self.tests.join_next().await?.ok().flatten())
     }
@@ -77,11 +79,14 @@ impl GuardRuntime {
             }
             self.obstacles.insert(node, warn_at);
         }
+
         for ((reason, help), nodes) in lines {
             warn!(nodes = %nodes.join(","), reason, help, "disconnect_after not in effect");
             self.has_warned = true;
         }
-        if self.obstacles.is_empty() && std::mem::take(&mut self.has_warned) {
+
+        if self.obstacles.is_empty() && self.has_warned {
+            self.has_warned = false;
             info!("disconnect_after in effect");
         }
     }
@@ -92,6 +97,7 @@ impl GuardRuntime {
             self.guard.set_connections(detector, names, now);
         }
         self.guard.advance(detector, now);
+
         while let Some(output) = self.guard.poll_output() {
             match output {
                 GuardOutput::Test(limit) => drop(self.tests.spawn(test(limit))),
@@ -107,6 +113,7 @@ impl GuardRuntime {
                 }
                 GuardOutput::Dial(node, result) => {
                     for (mut effect, since) in self.held.remove(&node).unwrap_or_default() {
+                        // The time spent waiting comes out of the dial's deadline.
                         if let Effect::Connect { deadline, .. } = &mut effect {
                             *deadline = deadline.saturating_sub(now - since);
                         }
@@ -124,7 +131,7 @@ async fn test(limit: Duration) -> Option<ConnectionTest> {
             debug!(?connected, ?silent, "connections tested");
             Some(ConnectionTest { connected, silent })
         }
-        // The guard reports the failure with its effect.
+        // The guard reports the failure itself, along with its consequences.
         Err(error) => {
             debug!(%error, "cannot test the connections");
             None

@@ -1,4 +1,4 @@
-//! Locations of the watched nodes: the IP addresses of their machines, and the addresses that they advertise.
+//! Tracks where the watched nodes are: their machines' IP addresses, and the addresses that they advertise.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,23 +11,23 @@ use tokio::{net::lookup_host, task::JoinSet};
 
 use crate::{config::advertised_address, net::host_and_port};
 
-/// Maximum number of addresses at which one member is probed.
+/// How many addresses a member is probed at.
 pub(super) const ADDRESSES_MAX: usize = 4;
-/// Maximum number of concurrent lookups. Each occupies a thread.
+/// How many lookups run at once. Each one occupies a thread.
 const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct ResolvedHosts {
     nodes: BTreeMap<NodeName, ResolvedHost>,
-    /// Members whose host names wait for a lookup.
+    /// Nodes that are queued for a lookup.
     waiting: VecDeque<NodeName>,
-    /// Lookups, with their host names and results.
+    /// Lookups in flight. Each returns the node, the names it looked up, and what it found.
     lookups: JoinSet<(NodeName, Vec<String>, Vec<IpAddr>)>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MemberStatus {
-    /// Whether the member is up, so that it probably answers.
+    /// Whether the member is up, and so likely to answer.
     pub(super) is_up: bool,
     pub(super) is_connected: bool,
 }
@@ -39,7 +39,7 @@ struct ResolvedHost {
     location: Location,
     /// `None` for a node that only the guard needs.
     member: Option<MemberStatus>,
-    /// Whether the location is complete enough for the first probe, which decides about a saved member.
+    /// Whether the location is good enough for the first probe, which decides a saved member's fate.
     is_known: bool,
     is_waiting: bool,
 }
@@ -49,7 +49,7 @@ impl ResolvedHosts {
         self.nodes.keys()
     }
 
-    /// Returns the location of a node. Returns `None` if it has no address, and its first lookup has not ended.
+    /// Returns a node's location, or `None` if it has no address yet and its first lookup is still running.
     pub(super) fn location(&self, name: &NodeName) -> Option<Location> {
         self.nodes.get(name).filter(|entry| entry.is_known).map(|entry| entry.location.clone())
     }
@@ -58,7 +58,7 @@ impl ResolvedHosts {
         self.nodes.get(name)?.member
     }
 
-    /// Adds or updates a member. `source` is the address from which its heartbeats arrive.
+    /// Adds or updates a member. `source` is where its heartbeats come from.
     pub(super) fn set_member(&mut self, member: &Member, source: Option<IpAddr>) {
         let source = source.map(|source| source.to_string());
         let mut hosts = Vec::new();
@@ -70,6 +70,7 @@ impl ResolvedHosts {
                 hosts.push(host);
             }
         }
+
         let entry = self.nodes.entry(member.name.clone()).or_default();
         let mut connections = member.topologies.iter().map(|topology| topology.connection);
         let is_connected = connections.any(|it| matches!(it, ConnectionState::Up | ConnectionState::Unknown));
@@ -78,7 +79,7 @@ impl ResolvedHosts {
         self.set_hosts(&member.name, hosts);
     }
 
-    /// Adds a node that is no member, at the host in its name. A former member keeps its location.
+    /// Adds a node that isn't a member, using the host in its name. A former member keeps its location.
     pub(super) fn set_unlisted(&mut self, name: &NodeName) {
         match self.nodes.get_mut(name) {
             Some(entry) => entry.member = None,
@@ -90,10 +91,13 @@ impl ResolvedHosts {
         let entry = self.nodes.entry(name.clone()).or_default();
         let has_changed = entry.hosts != hosts;
         if has_changed {
+            // IP addresses can be used right away. Host names have to wait for the lookup.
             entry.location.hosts = hosts.iter().filter_map(|host| host.parse().ok()).collect();
-            (entry.hosts, entry.is_known) = (hosts, false);
+            entry.hosts = hosts;
+            entry.is_known = false;
         }
         entry.is_known |= entry.location != Location::default();
+
         if has_changed {
             self.resolve(name);
         }
@@ -105,7 +109,7 @@ impl ResolvedHosts {
         }
     }
 
-    /// Looks up the host names of a member, if it has any.
+    /// Queues a lookup of a node's host names, if it has any.
     pub(super) fn resolve(&mut self, name: &NodeName) {
         let Some(entry) = self.nodes.get_mut(name).filter(|entry| !entry.is_waiting) else { return };
         if entry.hosts.iter().any(|host| host.parse::<IpAddr>().is_err()) {
@@ -114,7 +118,7 @@ impl ResolvedHosts {
         }
     }
 
-    /// Waits for the next lookup, and returns its member. If that finds nothing, the earlier addresses stay. It is cancel safe.
+    /// Waits for the next lookup to finish, and returns its node. Cancel safe.
     pub(super) async fn next(&mut self) -> NodeName {
         loop {
             while self.lookups.len() < LOOKUPS_MAX
@@ -124,11 +128,15 @@ impl ResolvedHosts {
                 entry.is_waiting = false;
                 self.lookups.spawn(look_up(name, entry.hosts.clone()));
             }
+
             let Some(joined) = self.lookups.join_next().await else { return std::future::pending().await };
+
+            // The result is stale if the node was removed, or its hosts changed, in the meantime.
             if let Ok((name, hosts, resolved)) = joined
                 && let Some(entry) = self.nodes.get_mut(&name)
                 && entry.hosts == hosts
             {
+                // A failed lookup keeps the earlier addresses.
                 if !resolved.is_empty() {
                     entry.location.hosts = resolved;
                 }
@@ -142,10 +150,10 @@ impl ResolvedHosts {
 async fn look_up(name: NodeName, hosts: Vec<String>) -> (NodeName, Vec<String>, Vec<IpAddr>) {
     let mut resolved = Vec::new();
     for host in &hosts {
-        // A name that cannot be resolved leaves the member unanswered, which `explain` shows.
+        // If a name doesn't resolve, the member stays unanswered, which `explain` shows.
         let mut found: Vec<_> =
             lookup_host((host.as_str(), 0)).await.into_iter().flatten().map(|at| at.ip()).collect();
-        // Name servers rotate their answers.
+        // Name servers rotate their answers, so sort them to keep the location stable.
         found.sort_unstable();
         found.retain(|ip| !resolved.contains(ip));
         resolved.extend(found);

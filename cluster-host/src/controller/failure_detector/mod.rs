@@ -1,4 +1,4 @@
-//! Runs the failure detector of `cluster-detector` with sockets and the clock.
+//! Connects the state machines of `cluster-detector` to real sockets and the clock.
 
 mod address_tests;
 mod guard;
@@ -46,33 +46,34 @@ use crate::{
     clock, config::FailureDetectorConfig, net::neighbor_table_warning, state::PeersFile, status::Counters,
 };
 
-/// Suggested fix for a member that is up, and does not answer.
+/// Advice for a member that is up, but doesn't answer the detector.
 pub(crate) const UNWATCHED_HELP: &str =
-    "the death of such a node is noticed late; `cluster-host doctor` finds the cause";
-/// Suggested fix for a member that answers only by TCP.
-pub(crate) const ONLY_TCP_HELP: &str = "UDP does not pass; allow the port of the failure detector for UDP";
-/// Suggested fix for a daemon without a common protocol version.
+    "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
+/// Advice for a member that only answers over TCP.
+pub(crate) const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
+/// Advice for a daemon that shares no protocol version with this one.
 pub(crate) const UNSUPPORTED_HELP: &str =
     "upgrade the older daemon; until then, the two daemons cannot watch each other";
 
-/// Time between two readings of the secrets, and between two lookups of a member that does not answer.
+/// How often to reread the secrets, and to look up the members that don't answer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Time before the warning about a member that is not watched. The heartbeat of a new start precedes its answer.
+/// How long a member must be unwatched before we warn. After a restart, its heartbeat arrives before its
+/// first answer.
 const UNWATCHED_TIME_MIN: Duration = Duration::from_secs(2);
-/// Time for the connections and handshakes of a leave message by TCP.
+/// How long a leave message over TCP gets for connecting and the handshake.
 const LAST_MESSAGE_TIME: Duration = Duration::from_millis(200);
-/// Time that a stopping daemon waits for the disk to take the saved peers.
+/// How long a stopping daemon waits for the saved peers to reach the disk.
 const SAVE_TIME_MAX: Duration = Duration::from_millis(500);
-/// Maximum number of concurrent tests of TCP ports. A probe repeats a test that was left out.
+/// How many TCP ports are tested at once. A probe asks again for any test that was skipped.
 const PORT_TESTS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     config: FailureDetectorConfig,
     network: Network,
-    /// Port at which other daemons reach this one.
+    /// The port at which other daemons reach this one.
     pub(super) public_port: u16,
-    /// Current reading of the secrets. A file system can hang, so it has a thread of its own.
+    /// The read of the secrets that's in flight. It runs on its own thread, because a file system can hang.
     secrets: JoinSet<Result<Vec<String>, Reason>>,
     /// `None` until the local node can be described.
     detector: Option<Detector>,
@@ -84,34 +85,34 @@ pub(crate) struct FailureDetector {
     peers_file: Option<PeersFile>,
     hosts: ResolvedHosts,
     address_tests: AddressTests,
-    /// Incarnations of the members that were up before the daemon restarted, until their first probes begin.
+    /// The incarnations of members that were up before the daemon restarted, until their first probe begins.
     restored: BTreeMap<NodeName, Option<u64>>,
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
-    /// Results that the controller has not taken yet.
+    /// Observations that the controller hasn't taken yet.
     observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
-    /// Members that an operator has removed at another daemon, until the controller takes them.
+    /// Members that an operator removed at another daemon, until the controller takes them.
     forgotten: Vec<NodeName>,
     survey: SecretSurvey,
     refresh_at: Instant,
-    /// Members that answered only by TCP at the last refresh.
+    /// Members that only answered over TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
-    /// Members that are not watched, each with the time of its warning until that is logged.
+    /// Unwatched members. Each has the time its warning is due, or `None` once it's logged.
     unwatched: BTreeMap<NodeName, Option<Instant>>,
-    /// Addresses whose unsupported versions have been logged.
+    /// Addresses whose unsupported version we have already logged.
     unsupported: BTreeSet<SocketAddr>,
     has_secret_error: bool,
     is_neighbor_table_crowded: bool,
     counters: Arc<Counters>,
 }
 
-/// Results for the controller.
+/// What the detector has for the controller.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    /// Each result has the topologies for which its node is a candidate.
+    /// Each observation comes with the topologies for which its node is a candidate.
     pub(super) observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
     pub(super) seeds: Vec<(TopologyName, SeedEvent)>,
     pub(super) forgotten: Vec<NodeName>,
-    /// Attempts to connect, each with the permission of the guard.
+    /// Dials, each with the guard's ruling.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
     pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
 }
@@ -123,16 +124,19 @@ impl FailureDetector {
         cluster: &str,
         counters: Arc<Counters>,
     ) -> Result<Self, Reason> {
-        let (secrets, first_port, now) = (config.secrets()?, config.port.get(), clock::now());
+        let secrets = config.secrets()?;
+        let first_port = config.port.get();
         let sockets = Sockets::bind(config.bind, first_port).map_err(|error| {
             let last_port = first_port.saturating_add(PORTS - 1);
             Reason::new(format!("cannot listen at any port from {first_port} to {last_port}: {error}"))
                 .with_help("set `port` or `bind` in [failure_detector]")
         })?;
         info!(address = %sockets.address, "failure detector started");
+
         let public_port = config.advertise.unwrap_or(sockets.address).port();
         let mut network = Network::new(sockets, cluster, public_port, Some(Arc::clone(&counters)));
         network.sessions.set_secrets(&secrets);
+
         Ok(Self {
             config: config.clone(),
             forgotten: Vec::new(),
@@ -150,7 +154,7 @@ impl FailureDetector {
             restored: BTreeMap::new(),
             port_tests: JoinSet::new(),
             observations: Vec::new(),
-            refresh_at: now.instant + REFRESH_INTERVAL,
+            refresh_at: clock::now().instant + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
@@ -178,7 +182,7 @@ impl FailureDetector {
         }
     }
 
-    /// Takes what concerns discovery from the report of a strategy: seeds, and the addresses in heartbeats.
+    /// Extracts what discovery needs from a strategy's report: seeds, and the addresses in heartbeats.
     pub(super) fn handle_report(&mut self, topology: &TopologyName, report: &mut Report) {
         if self.seeds.take_nodes(topology, report) {
             self.update_seeds();
@@ -195,7 +199,8 @@ impl FailureDetector {
         }
     }
 
-    /// Reads the saved peers from the state directory. Returns the topologies whose seeds have changed since.
+    /// Reads the saved peers from the state directory, and returns the topologies whose seeds have changed
+    /// since.
     pub(super) fn restore_peers(&mut self, directory: &Path) -> Vec<TopologyName> {
         let file = self.peers_file.insert(PeersFile::open(directory));
         let mut changed = Vec::new();
@@ -208,13 +213,12 @@ impl FailureDetector {
     }
 
     fn write_peers(&mut self, now: Instant) {
-        let peers = self.detector.as_ref().map(|detector| self.discovery.saved_peers(detector, now));
-        if let (Some(file), Some(peers)) = (&mut self.peers_file, peers) {
-            file.write(peers);
+        if let (Some(file), Some(detector)) = (&mut self.peers_file, &self.detector) {
+            file.write(self.discovery.saved_peers(detector, now));
         }
     }
 
-    /// Writes the saved peers for the last time.
+    /// Writes the saved peers one last time.
     pub(super) async fn save_peers(&mut self) {
         if let (Some(file), Some(detector)) = (self.peers_file.take(), &self.detector) {
             let peers = self.discovery.saved_peers(detector, clock::now().instant);
@@ -222,10 +226,12 @@ impl FailureDetector {
         }
     }
 
-    /// Sets the description of the local node, and sends a change immediately.
+    /// Sets the local node's description. A change is sent out immediately.
     pub(super) fn set_local(&mut self, mut local: Description) {
         let now = clock::now().instant;
         local.is_guarded = self.guard.is_some();
+
+        // A connector can report a different name, and a detector is tied to the name it was created with.
         if let Some(detector) = self.detector.as_mut().filter(|detector| detector.name() == local.node.name())
         {
             detector.set_local(local, now);
@@ -235,7 +241,7 @@ impl FailureDetector {
         self.flush();
     }
 
-    /// Starts to watch the members, because the daemon has no node.
+    /// Starts watching the members on behalf of a daemon that has no node.
     pub(super) fn set_watcher(&mut self) {
         if self.detector.is_none() {
             self.replace_detector(Description::of_watcher());
@@ -243,40 +249,45 @@ impl FailureDetector {
     }
 
     fn replace_detector(&mut self, local: Description) {
-        let (timeout, port) = (self.config.timeout.get(), self.config.port.get());
-        self.detector = Some(Detector::new(
-            Options { timeout, port, seed: fastrand::u64(..) },
-            local,
-            clock::now().instant,
-        ));
+        let options = Options {
+            timeout: self.config.timeout.get(),
+            port: self.config.port.get(),
+            seed: fastrand::u64(..),
+        };
+        self.detector = Some(Detector::new(options, local, clock::now().instant));
+
+        // The new detector doesn't know any members yet.
         for name in &Vec::from_iter(self.hosts.names().cloned()) {
             self.locate(name);
         }
     }
 
-    /// Follows the events of the membership.
+    /// Updates the watched members from the membership's events.
     pub(super) fn follow(&mut self, events: &[Event], snapshot: &Snapshot, membership: &Membership) {
         for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
             self.set_member(name, event.member.as_deref(), membership);
         }
+
         if !snapshot.unwatched.iter().eq(self.unwatched.keys()) {
             for (node, warn_at) in self.unwatched.extract_if(.., |name, _| !snapshot.unwatched.contains(name))
             {
+                // Only announce the recovery if we warned, and if the node didn't simply go away.
                 if warn_at.is_none() && self.detector.as_ref().is_some_and(|it| it.is_alive(&node)) {
                     info!(%node, "node watched by the failure detector");
                 }
             }
+
             for node in &snapshot.unwatched {
                 if !self.unwatched.contains_key(node) {
                     self.unwatched.insert(node.clone(), Some(clock::now().instant + UNWATCHED_TIME_MIN));
-                    // After a restart of the daemon, the first heartbeat has an address, and causes no event.
+                    // After a daemon restart, the first heartbeat brings an address without causing an event.
                     self.set_member(node, snapshot.members.get(node).map(Arc::as_ref), membership);
                 }
             }
         }
     }
 
-    /// Pings the members of [`Membership::take_confirmations`].
+    /// Pings the members from [`Membership::take_confirmations`].
     pub(super) fn confirm(&mut self, names: &[NodeName]) {
         if let Some(detector) = &mut self.detector {
             for name in names {
@@ -285,15 +296,19 @@ impl FailureDetector {
         }
     }
 
-    /// Follows a change of a member. `None` means that it was removed.
+    /// Handles a change to a member. `None` means that it was removed.
     pub(super) fn set_member(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
         self.discovery.set_member(name, member);
+
         if let Some(member) = member.filter(|member| !member.is_self && membership.is_watched(member)) {
             if self.hosts.member(name).is_none() {
+                // The detector is only now hearing of this member. If it was up before a restart, the first
+                // probe starts from what was saved.
                 if member.is_up() && member.evidence.answered {
                     self.restored.insert(name.clone(), member.incarnation);
                 }
-                // A learned member has just brought its answer along.
+                // A learned member has just brought its answer along. For any other, ask the detector to
+                // repeat what it knows.
                 if let (Some(detector), false) = (&mut self.detector, member.evidence.answered) {
                     detector.report_again(name, clock::now().instant);
                 }
@@ -309,7 +324,7 @@ impl FailureDetector {
         }
     }
 
-    /// Watches a node that is no member as long as the guard needs it.
+    /// Keeps watching a node that isn't a member for as long as the guard needs it.
     fn set_unlisted(&mut self, name: &NodeName) {
         if self.participation(name).is_some() {
             self.hosts.set_unlisted(name);
@@ -326,19 +341,19 @@ impl FailureDetector {
         self.guard.as_ref()?.guard.participation(name)
     }
 
-    /// Returns the guard, if it can decide about attempts to connect. That needs the description of the local node.
+    /// Returns the guard if it can rule on dials, which it can't until the local node is described.
     pub(super) fn guard(&mut self) -> Option<&mut GuardRuntime> {
         if self.detector.is_some() { self.guard.as_mut() } else { None }
     }
 
-    /// Ends the wait of `disconnect_after` for a node that needs no attempt to connect any more.
+    /// Ends the `disconnect_after` wait for a node that no longer needs dialing.
     pub(super) fn end_wait(&mut self, name: &NodeName) {
         if let Some(runtime) = &mut self.guard {
             runtime.guard.end_wait(name);
         }
     }
 
-    /// Sets the visible Erlang connections of the local node, for `disconnect_after`.
+    /// Sets the local node's visible Erlang connections, for `disconnect_after`.
     pub(super) fn set_visible_nodes(&mut self, names: BTreeSet<NodeName>) {
         if let Some(runtime) = &mut self.guard {
             runtime.visible_nodes = Some(names);
@@ -346,18 +361,19 @@ impl FailureDetector {
         }
     }
 
-    /// Adds the path to a member to its explanation.
+    /// Adds what the detector knows about a member to its explanation.
     pub(super) fn explain(&self, explanation: &mut Explanation) {
         if let Some(detector) = &self.detector {
             explanation.failure_detector_address = detector.address(&explanation.name);
             explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
             explanation.suspicion = detector.suspicion(&explanation.name).cloned();
+
             if let Some(address) = explanation.failure_detector_address {
                 let sessions = &self.network.sessions;
                 let version = if detector.is_alive(&explanation.name) {
                     sessions.version(address)
                 } else {
-                    // The daemon may share its machine, and have one of the further ports.
+                    // The daemon may share its machine with others, and listen on one of the higher ports.
                     let same_machine = sessions.unsupported().filter(|(other, _)| other.ip() == address.ip());
                     same_machine.min_by_key(|(other, _)| *other != address).map(|(_, version)| version)
                 };
@@ -365,6 +381,7 @@ impl FailureDetector {
                 explanation.is_version_unsupported =
                     version.is_some_and(|it| !it.supports(&Version::current()));
             }
+
             if let Some(GuardRuntime { guard, .. }) = &self.guard {
                 explanation.disconnect = guard.explain(detector, &explanation.name, clock::now().instant);
                 explanation.disconnect_obstacles =
@@ -373,7 +390,7 @@ impl FailureDetector {
         }
     }
 
-    /// Returns the versions of the local daemon and of those that answer.
+    /// Returns the version of this daemon, and of each one that answers.
     pub(super) fn versions(&self) -> BTreeMap<NodeName, String> {
         let Some(detector) = &self.detector else { return BTreeMap::new() };
         let version = |name| self.network.sessions.version(detector.address(name)?)?.program.clone();
@@ -423,12 +440,13 @@ impl FailureDetector {
         Some((holders, is_waiting))
     }
 
-    /// Passes the location of a node to the detector, if both are known.
+    /// Passes a node's location to the detector, once both exist.
     fn locate(&mut self, name: &NodeName) {
         let is_visible = self.participation(name) == Some(Participation::Connected);
         // A learned member has answered at some address, so it doesn't have to wait for the lookup of its host name.
         let answered_at = || Some(Location::at(self.detector.as_ref()?.address(name)?.ip()));
         let location = self.hosts.location(name).or_else(answered_at);
+
         if let (Some(detector), Some(mut location)) = (&mut self.detector, location) {
             location.hosts.truncate(ADDRESSES_MAX);
             let member = self.hosts.member(name).unwrap_or_default();
@@ -440,25 +458,29 @@ impl FailureDetector {
         }
     }
 
-    /// Runs until there are results. It is cancel safe.
+    /// Runs the detector until it has results for the controller. Cancel safe.
     pub(super) async fn next(&mut self) -> Results {
         loop {
             self.flush();
+
             let now = clock::now().instant;
             let seeds = self.detector.as_mut().map(|it| self.discovery.advance(it, now)).unwrap_or_default();
             if !seeds.is_empty() {
                 // The file also records the seeds, so it must not lag behind the first saved members.
                 self.write_peers(now);
             }
+
             self.flush();
             let dials =
                 self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
             let forgotten = std::mem::take(&mut self.forgotten);
-            if !(self.observations.is_empty() && dials.is_empty() && seeds.is_empty() && forgotten.is_empty())
-            {
+            let is_idle =
+                self.observations.is_empty() && dials.is_empty() && seeds.is_empty() && forgotten.is_empty();
+            if !is_idle {
                 let observations = std::mem::take(&mut self.observations);
                 return Results { observations, seeds, forgotten, dials, unreachable_hosts: None };
             }
+
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
                 let of_guard = self.guard.as_ref().and_then(|runtime| runtime.guard.poll_timeout(detector));
                 of_guard
@@ -477,7 +499,9 @@ impl FailureDetector {
                 () = self.seeds.next() => self.update_seeds(),
                 Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
             }
-            // On a busy machine, each pass ends a round. So all evidence that waits must come first.
+
+            // On a busy machine, every pass ends a round, so take in all waiting evidence before handling
+            // timeouts.
             while let Some(joined) = self.port_tests.try_join_next() {
                 self.handle_port(joined.ok());
             }
@@ -492,8 +516,10 @@ impl FailureDetector {
                     detector.handle_message(from, message, now);
                 }
             });
+
             let now = clock::now().instant;
             if let Some(detector) = &mut self.detector {
+                // With datagrams still unread, a missing answer may be among them.
                 if is_flooded {
                     detector.handle_backlog(BATCH_DATAGRAMS_MAX, now);
                 } else {
@@ -506,10 +532,12 @@ impl FailureDetector {
                     runtime.guard.handle_test(detector, test, now);
                 }
             }
+
             if now >= self.refresh_at {
                 self.refresh(now);
             }
-            // The tests of ports are tasks, which may share this thread.
+
+            // The port tests are tasks, and may need this thread.
             if is_flooded || !self.port_tests.is_empty() {
                 tokio::task::yield_now().await;
             }
@@ -522,7 +550,7 @@ impl FailureDetector {
         }
     }
 
-    /// Carries out the outputs of the detector.
+    /// Carries out whatever the guard and the detector have asked for.
     fn flush(&mut self) {
         if let (Some(runtime), Some(detector)) = (&mut self.guard, &mut self.detector) {
             runtime.advance(detector, clock::now().instant);
@@ -533,6 +561,7 @@ impl FailureDetector {
                 }
             }
         }
+
         while let Some(output) = self.detector.as_mut().and_then(Detector::poll_output) {
             match output {
                 Output::Send(destinations, message) => self.network.send(&destinations, &message),
@@ -540,6 +569,7 @@ impl FailureDetector {
                     let limit = self.config.timeout.get();
                     self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
                 }
+                // Too many tests are running. The probe will ask again.
                 Output::Connect(..) => {}
                 Output::Forget(name) => self.forgotten.push(name),
                 Output::Suspicion(node, event, suspicion) => {
@@ -567,7 +597,7 @@ impl FailureDetector {
         self.network.flush();
     }
 
-    /// Waits until the last message has left by TCP, if UDP does not pass.
+    /// Keeps running briefly if any peer needs TCP, so that the leave message gets out.
     pub(super) async fn close(mut self) {
         if self.detector.as_ref().is_some_and(Detector::uses_tcp) {
             let run = async {
@@ -579,12 +609,17 @@ impl FailureDetector {
         }
     }
 
+    /// Does the periodic housekeeping: rereads secrets, repeats lookups, saves peers and logs lasting
+    /// problems.
     fn refresh(&mut self, now: Instant) {
         self.refresh_at = now + REFRESH_INTERVAL;
+
+        // If the last read is still hanging, another one would only tie up a second thread.
         if self.secrets.is_empty() {
             self.read_secrets();
         }
         self.network.retain(self.detector.iter().flat_map(Detector::addresses), now);
+
         let logged = std::mem::take(&mut self.unsupported);
         for (address, version) in self.network.sessions.unsupported() {
             self.unsupported.insert(address);
@@ -593,21 +628,26 @@ impl FailureDetector {
                 warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
             }
         }
+
         for (node, warn_at) in &mut self.unwatched {
             if warn_at.take_if(|at| *at <= now).is_some() {
                 warn!(%node, help = UNWATCHED_HELP, "node not watched by the failure detector");
             }
         }
+
         self.write_peers(now);
         let Some(detector) = &self.detector else { return };
         self.seeds.refresh();
         if let Some(runtime) = &mut self.guard {
             runtime.log_obstacles(detector, now);
         }
+
+        // A member that doesn't answer may have moved to another address.
         let silent: Vec<_> = self.hosts.names().filter(|name| !detector.is_alive(name)).cloned().collect();
         for name in &silent {
             self.hosts.resolve(name);
         }
+
         let without_udp: BTreeSet<_> = detector.without_udp().cloned().collect();
         for node in without_udp.difference(&self.without_udp) {
             warn!(%node, help = ONLY_TCP_HELP, "node answers only by TCP");
@@ -626,7 +666,7 @@ impl FailureDetector {
         self.is_neighbor_table_crowded = crowded.is_some();
     }
 
-    /// Begins to read the secrets. The result of an earlier reading is dropped.
+    /// Starts reading the secrets, and discards the result of any earlier read.
     fn read_secrets(&mut self) {
         let config = self.config.clone();
         self.secrets.detach_all();
@@ -639,6 +679,7 @@ impl FailureDetector {
                 self.network.sessions.set_secrets(secrets);
                 self.survey.own = self.network.sessions.fingerprints();
             }
+            // Already logged.
             Err(_) if self.has_secret_error => {}
             Err(reason) => {
                 warn!(

@@ -1,4 +1,4 @@
-//! Messages of the failure detector, in encrypted sessions over UDP and TCP.
+//! Carries the failure detector's messages in encrypted sessions over UDP and TCP.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
@@ -10,7 +10,7 @@ use crate::{
     status::{Counters, counters::DatagramResult},
 };
 
-/// Maximum number of datagrams that are received before their answers are sent.
+/// How many datagrams are read before their answers are sent.
 pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -18,16 +18,17 @@ pub(super) struct Network {
     sockets: Sockets,
     streams: Streams,
     pub(super) sessions: Sessions,
-    /// Datagrams that have arrived by TCP.
+    /// Datagrams that arrived over TCP.
     streamed: Vec<(SocketAddr, Vec<u8>)>,
-    /// Whether connections are accepted. After an error, such as too many open files, they wait for
-    /// [`Network::retain`].
+    /// Whether to accept connections. After an error such as too many open files, accepting pauses until the
+    /// next [`Network::retain`].
     is_accepting: bool,
     counters: Option<Arc<Counters>>,
 }
 
 impl Network {
-    /// Creates sessions without secrets. `public_port` is the port at which others reach the sockets.
+    /// Creates a network that has no secrets yet. `public_port` is the port at which others reach the
+    /// sockets.
     pub(super) fn new(
         sockets: Sockets,
         cluster: &str,
@@ -45,7 +46,7 @@ impl Network {
         }
     }
 
-    /// Waits until [`Network::receive`] may have a message. It is cancel safe.
+    /// Waits until [`Network::receive`] may have a message. Cancel safe.
     pub(super) async fn ready(&mut self) {
         tokio::select! {
             _ready = self.sockets.udp.readable() => {}
@@ -57,15 +58,18 @@ impl Network {
     fn accept(&mut self, accepted: io::Result<(tokio::net::TcpStream, SocketAddr)>) {
         match accepted {
             Ok((stream, from)) => self.streams.accept(stream, from),
+            // An aborted connection is that client's problem. Any other error would recur in a busy loop.
             Err(error) => self.is_accepting = error.kind() == io::ErrorKind::ConnectionAborted,
         }
     }
 
-    /// Passes on the messages that wait. Returns whether there may be more.
+    /// Passes the waiting messages to `handle`, and returns whether there may be more.
     pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, Message)) -> bool {
         for (from, datagram) in std::mem::take(&mut self.streamed) {
             self.open(Endpoint::tcp(from), &datagram, &mut handle);
         }
+
+        // The extra byte makes an oversized datagram recognizable, instead of silently cutting it off.
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         for _ in 0..BATCH_DATAGRAMS_MAX {
             let Ok((bytes, from)) = self.sockets.udp.try_recv_from(&mut buffer) else { return false };
@@ -74,6 +78,7 @@ impl Network {
         true
     }
 
+    /// Decrypts and decodes a datagram, and counts the outcome.
     fn open(&mut self, from: Endpoint, datagram: &[u8], handle: &mut impl FnMut(Endpoint, Message)) {
         let result = match self.sessions.receive(from, datagram, clock::now().instant) {
             Ok(Some((from, message))) => match Message::decode(&message) {
@@ -95,15 +100,16 @@ impl Network {
         }
     }
 
-    /// Prepares a message for [`Network::flush`].
+    /// Queues a message for the next [`Network::flush`].
     pub(super) fn send(&mut self, destinations: &[Endpoint], message: &Message) {
-        let (message, now) = (message.encode(), clock::now().instant);
+        let message = message.encode();
+        let now = clock::now().instant;
         for to in destinations {
             self.sessions.send(*to, &message, now);
         }
     }
 
-    /// Sends all datagrams, without waiting.
+    /// Sends all queued datagrams without blocking.
     pub(super) fn flush(&mut self) {
         while let Some((to, datagram)) = self.sessions.poll_transmit() {
             let is_sent = match to.transport {

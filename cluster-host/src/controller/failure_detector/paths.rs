@@ -10,31 +10,35 @@ use tokio::time::{interval, timeout};
 use super::{network::Network, socket::Sockets, streams::test_port};
 use crate::config::FailureDetectorConfig;
 
-/// Time in which a path must pass. ARP and TCP can repeat a lost packet twice in it.
+/// How long a path gets to prove itself. That's enough for ARP and TCP to retransmit a lost packet twice.
 const TEST_TIME: Duration = Duration::from_millis(3_500);
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Tests UDP and TCP between this machine and other daemons. Also returns the state of each TCP port.
+/// Tests UDP and TCP between this machine and other daemons, and returns the state of each TCP port too.
 pub(crate) async fn test_paths(
     (config, cluster): (&FailureDetectorConfig, &str),
     local: Option<&NodeName>,
     peers: &BTreeMap<NodeName, SocketAddr>,
 ) -> Result<BTreeMap<NodeName, (Paths, Option<PortState>)>, Reason> {
     let secrets = config.secrets()?;
+
+    // The daemon may be running on the configured port, so let the kernel pick another.
     let sockets = Sockets::bind(config.bind, 0)
         .map_err(|error| Reason::new(format!("cannot open a socket: {error}")))?;
     let port = sockets.address.port();
     let mut network = Network::new(sockets, cluster, port, None);
     network.sessions.set_secrets(&secrets);
+
     let named = local.and_then(|it| it.host().parse().ok()).map(|ip| SocketAddr::new(ip, config.port.get()));
     let own = config.advertise.or(named);
     let mut test = PathTest::new(local.cloned(), own, config.advertise.is_some(), peers.clone());
+
     let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
     let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
     Ok(test.results().zip(ports).map(|((name, paths), port)| (name.clone(), (paths.clone(), port))).collect())
 }
 
-/// Repeats the messages of a test until all paths have passed.
+/// Resends the test's messages until every path has worked.
 async fn exchange(network: &mut Network, test: &mut PathTest) {
     let mut repetitions = interval(REPEAT_INTERVAL);
     loop {

@@ -12,13 +12,13 @@ use tracing::warn;
 use super::hosts::ResolvedHosts;
 use crate::{config::TopologyConfig, net::host_and_port};
 
-/// Maximum number of a source's nodes that are kept as seeds. One that runs is enough.
+/// How many of a source's nodes are kept as seeds. A single running one is enough.
 const NODES_MAX: usize = 256;
 
-/// Part of a source, such as a DNS name.
+/// One part of a source, such as a DNS name.
 type Part = Option<Arc<str>>;
 
-/// Seeds of all topologies.
+/// The seeds of all topologies.
 ///
 /// Each seed has the name `seed@HOST` or `seed@HOST:PORT` here, so that it can be looked up like a member.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub(super) struct Seeds {
 #[derive(Debug)]
 struct Source {
     config: TopologyConfig,
-    /// Seeds of each node that the strategy has reported.
+    /// The seeds for each node that the strategy has reported.
     reported: BTreeMap<(Part, NodeName), Vec<NodeName>>,
 }
 
@@ -50,11 +50,13 @@ impl Seeds {
         }
     }
 
-    /// Takes the nodes out of a report, if they are seeds. Returns whether they are.
+    /// If a topology's nodes are seeds rather than members, takes them out of the report and returns `true`.
     pub(super) fn take_nodes(&mut self, topology: &TopologyName, report: &mut Report) -> bool {
         let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.seeds) else {
             return false;
         };
+
+        // The membership still gets a report, but one that neither adds nor removes anyone.
         match std::mem::replace(report, Report::Reset(View::partial([]))) {
             Report::Reset(view) => {
                 if view.completeness == Completeness::Complete {
@@ -72,7 +74,7 @@ impl Seeds {
         true
     }
 
-    /// Returns the current addresses of each topology's seeds, and starts the lookups of new host names.
+    /// Returns the current addresses of each topology's seeds, and starts looking up any new host names.
     pub(super) fn addresses(&mut self) -> Vec<(TopologyName, Vec<Seed>)> {
         let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
         let mut all = Vec::new();
@@ -82,17 +84,12 @@ impl Seeds {
                 unused.remove(&name);
                 self.hosts.set_unlisted(&name);
                 let port = host_and_port(name.host()).1;
-                seeds.extend(
-                    self.hosts
-                        .location(&name)
-                        .unwrap_or_default()
-                        .hosts
-                        .into_iter()
-                        .map(|ip| Seed { ip, port }),
-                );
+                let location = self.hosts.location(&name).unwrap_or_default();
+                seeds.extend(location.hosts.into_iter().map(|ip| Seed { ip, port }));
             }
             all.push((topology.clone(), seeds));
         }
+
         for name in &unused {
             self.hosts.remove(name);
             self.unresolved.remove(name);
@@ -107,13 +104,13 @@ impl Seeds {
         }
     }
 
-    /// Waits until a lookup has ended. It is cancel safe.
+    /// Waits for a lookup to finish. Cancel safe.
     pub(super) async fn next(&mut self) {
         let name = self.hosts.next().await;
-        if self.hosts.location(&name).unwrap_or_default().hosts.is_empty()
-            && self.unresolved.insert(name.clone())
-        {
+        let has_no_address = self.hosts.location(&name).unwrap_or_default().hosts.is_empty();
+        if has_no_address && !self.unresolved.contains(&name) {
             warn!(seed = name.host(), help = "correct the name, or add it to DNS", "seed has no address");
+            self.unresolved.insert(name);
         }
     }
 }
@@ -135,7 +132,8 @@ impl Source {
     }
 }
 
-/// Returns where the daemon of a node may listen. The ports in its addresses are those of the application.
+/// Returns where a node's daemon may be listening. The ports in its addresses belong to the application, so
+/// they are dropped.
 fn seeds_of(node: &Node) -> Vec<NodeName> {
     if let Some(advertised) = node.attribute_map().get(ADVERTISE_ATTRIBUTE) {
         return Vec::from_iter(seed_name(advertised));

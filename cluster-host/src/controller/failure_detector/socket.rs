@@ -1,4 +1,4 @@
-//! Sockets of the failure detector: UDP, and TCP at the same port.
+//! The failure detector's sockets: UDP and TCP on the same port.
 
 use std::{
     io::{self, ErrorKind},
@@ -21,25 +21,28 @@ pub(super) struct Sockets {
     pub(super) udp: UdpSocket,
     pub(super) tcp: TcpListener,
     pub(super) address: SocketAddr,
-    /// The UDP socket again, because tokio cannot send until it has seen a socket ready.
+    /// A second handle to the UDP socket, because tokio won't send until it has seen the socket become ready.
     sender: net::UdpSocket,
     spare: SpareSocket,
 }
 
 impl Sockets {
-    /// Listens at the first port that is free for both protocols. Without `ip`, it listens at all addresses.
-    /// With the port 0, the kernel chooses the ports, and only that of UDP is known.
+    /// Listens on the first port that's free for both protocols, on all addresses unless `ip` is given. With
+    /// port 0, the kernel picks the ports, and only the UDP one is known.
     pub(super) fn bind(ip: Option<IpAddr>, first_port: u16) -> io::Result<Self> {
         let has_ipv6 = || net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
         let ip = ip.unwrap_or_else(|| {
             if has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
         });
-        let mut attempts =
-            (0..PORTS).map(|offset| Self::bind_at((ip, first_port.saturating_add(offset)).into()));
-        let is_in_use = |result: &io::Result<Self>| {
-            result.as_ref().is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-        };
-        attempts.find(|result| !is_in_use(result)).unwrap_or_else(|| Err(ErrorKind::AddrInUse.into()))
+
+        // Several daemons can share a machine, and each takes the next free port.
+        for offset in 0..PORTS {
+            match Self::bind_at((ip, first_port.saturating_add(offset)).into()) {
+                Err(error) if error.kind() == ErrorKind::AddrInUse => {}
+                result => return result,
+            }
+        }
+        Err(ErrorKind::AddrInUse.into())
     }
 
     fn bind_at(address: SocketAddr) -> io::Result<Self> {
@@ -54,8 +57,9 @@ impl Sockets {
         Ok(Self { udp, tcp, address, sender, spare: SpareSocket::default() })
     }
 
-    /// Sends a datagram without waiting.
+    /// Sends a datagram without blocking.
     pub(super) fn send(&mut self, mut datagram: Vec<u8>, to: SocketAddr) -> io::Result<()> {
+        // A dual-stack socket needs IPv4 destinations in their mapped form.
         let to = match (self.address, to) {
             (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
             _ => to,

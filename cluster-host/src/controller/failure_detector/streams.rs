@@ -1,4 +1,4 @@
-//! TCP connections: they carry datagrams if UDP does not pass, and show whether a daemon exists.
+//! TCP connections, which carry datagrams where UDP is blocked and show whether a daemon still exists.
 
 use std::{
     collections::BTreeMap,
@@ -20,37 +20,42 @@ use tokio::{
 
 use crate::platform;
 
-/// Time without a received datagram after which a connection is closed. The next datagram opens another one,
-/// which is sooner than the back-off of TCP after an outage.
+/// How long a connection may go without receiving a datagram. The next datagram opens a new one, which
+/// recovers from an outage faster than TCP's backoff would.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Maximum number of connections in each direction. Further datagrams are lost.
+/// The limit on connections in each direction. Datagrams that would need another are dropped.
 const CONNECTIONS_MAX: usize = 256;
-/// Number of connections with one machine above which none is accepted, so that it cannot keep others out.
+/// The limit on connections with a single machine, so that it can't crowd out the others.
 const MACHINE_CONNECTIONS_MAX: usize = 64;
-/// Maximum number of datagrams that wait for one connection, and of received ones.
+/// How many datagrams can queue up for one connection, and how many received ones can wait.
 const QUEUED_MAX: usize = 64;
 
 type Received = (SocketAddr, Vec<u8>);
 
-/// Open connections, by the address of their other end.
+/// The open connections, by remote address.
 #[derive(Debug)]
 pub(super) struct Streams {
     queues: BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>,
     received: (mpsc::Sender<Received>, mpsc::Receiver<Received>),
     tasks: JoinSet<SocketAddr>,
-    /// Separate limits, so that no client can prevent own connections.
+    /// The limits are separate, so that incoming connections can never block our own.
     accepted: Arc<Semaphore>,
     dialled: Arc<Semaphore>,
 }
 
 impl Streams {
     pub(super) fn new() -> Self {
-        let [accepted, dialled] = [(); 2].map(|()| Arc::new(Semaphore::new(CONNECTIONS_MAX)));
-        let received = mpsc::channel(QUEUED_MAX);
-        Self { queues: BTreeMap::new(), received, tasks: JoinSet::new(), accepted, dialled }
+        Self {
+            queues: BTreeMap::new(),
+            received: mpsc::channel(QUEUED_MAX),
+            tasks: JoinSet::new(),
+            accepted: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            dialled: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+        }
     }
 
     pub(super) fn accept(&mut self, stream: TcpStream, mut from: SocketAddr) {
+        // A dual-stack listener reports IPv4 peers as mapped IPv6 addresses.
         from.set_ip(from.ip().to_canonical());
         let of_machine =
             self.queues.range(SocketAddr::new(from.ip(), 0)..=SocketAddr::new(from.ip(), u16::MAX));
@@ -67,12 +72,13 @@ impl Streams {
         self.queues.get(&to).is_some_and(|queue| queue.try_send(datagram).is_ok())
     }
 
-    /// Waits for a datagram, and appends all that have arrived. It is cancel safe.
+    /// Waits for a datagram, and appends all that have arrived. Cancel safe.
     pub(super) async fn receive(&mut self, datagrams: &mut Vec<Received>) {
         loop {
             tokio::select! {
                 _count = self.received.1.recv_many(datagrams, QUEUED_MAX) => return,
                 Some(Ok(address)) = self.tasks.join_next() => {
+                    // A new connection to the same address may have replaced the queue already.
                     if self.queues.get(&address).is_some_and(mpsc::Sender::is_closed) {
                         self.queues.remove(&address);
                     }
@@ -84,10 +90,12 @@ impl Streams {
     fn open(&mut self, address: SocketAddr, accepted: Option<TcpStream>) {
         let limit = if accepted.is_some() { &self.accepted } else { &self.dialled };
         let Ok(permit) = Arc::clone(limit).try_acquire_owned() else { return };
-        let ((queue, queued), received) = (mpsc::channel(QUEUED_MAX), self.received.0.clone());
+
+        let (queue, queued) = mpsc::channel(QUEUED_MAX);
+        let received = self.received.0.clone();
         self.queues.insert(address, queue);
         self.tasks.spawn(async move {
-            // An error is like the loss of datagrams.
+            // An error just means lost datagrams, which the protocol copes with anyway.
             drop(exchange(address, accepted, queued, received).await);
             drop(permit);
             address
@@ -108,6 +116,8 @@ async fn exchange(
     };
     stream.set_nodelay(true)?;
     let (mut reader, mut writer) = stream.split();
+
+    // On the stream, each datagram is prefixed with its length in two bytes.
     let write = async {
         while let Some(datagram) = queued.recv().await {
             let length = u16::try_from(datagram.len()).map_err(io::Error::other)?;
@@ -126,13 +136,14 @@ async fn exchange(
             received.send((address, datagram)).await.map_err(io::Error::other)?;
         }
     };
+
     tokio::select! {
         result = write => result,
         result = read => result,
     }
 }
 
-/// Begins a connection and resets it. Returns `None` if nothing answers within the limit.
+/// Starts a TCP handshake and then resets it. Returns `None` if nothing answers in time.
 pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<PortState> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
     platform::keep_half_open(&socket);
@@ -140,6 +151,7 @@ pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<Po
     match timeout(limit, socket.connect(address)).await.ok()? {
         Ok(_closed_here) => Some(PortState::Open),
         Err(error) if error.kind() != ErrorKind::ConnectionRefused => None,
+        // A refusal that came as an ICMP error is a firewall's doing, and says nothing about the process.
         Err(_) if errors.is_some_and(|errors| errors.has_any()) => Some(PortState::Rejected),
         Err(_) => Some(PortState::Closed),
     }

@@ -1,4 +1,4 @@
-//! One start of a strategy or connector in the conformance test, with a record of its calls.
+//! Starts a strategy or connector for the conformance test, and records its calls.
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
@@ -16,19 +16,19 @@ use cluster_sdk::{
     },
 };
 
-/// Time for the first result. It is the default of `cluster-host discover`.
+/// How long to wait for the first result. This matches the default of `cluster-host discover`.
 const START_WITHIN: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of keep-alives that must arrive after the first result, and their time. The daemon allows 10 s for each.
+/// How many keep-alives must follow the first result, and how soon. The daemon allows 10 s for each one.
 const KEEP_ALIVES: u32 = 3;
 const KEEP_ALIVES_WITHIN: Duration = Duration::from_secs(10);
-/// Time that the daemon gives an instance to stop.
+/// How long the daemon gives an instance to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
-/// Attempts to free an instance that has ended, and the time between them.
+/// How many times to try freeing an instance that has exited, and how long to wait in between.
 const DESTROY_ATTEMPTS: u32 = 200;
 const DESTROY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Failure of a check: what happened, and how to fix it.
+/// A failed check: what happened, and how to fix it.
 pub(super) type Failure = (String, &'static str);
 
 pub(super) struct Trial {
@@ -45,18 +45,18 @@ struct Record {
 #[derive(Default)]
 struct Calls {
     keep_alives: u32,
-    /// Description of the first report, problem or completed operation.
+    /// Describes the first report, problem or completed operation.
     result: Option<String>,
     has_list: bool,
-    /// Last reason that the instance reported.
+    /// The last problem that the instance reported.
     problem: Option<String>,
     was_healthy: bool,
-    /// First call that breaks a rule.
+    /// The first call that broke a rule.
     violation: Option<Failure>,
     exit: Option<Exit>,
 }
 
-/// Records the calls that the decoder does not pass on.
+/// Records the calls that the decoder doesn't pass on.
 struct Recorder {
     decoder: CallDecoder,
     record: Arc<Record>,
@@ -69,10 +69,13 @@ impl Trial {
             (format!("`start` does not return OK: {error}"), "each start with a valid config must succeed")
         })?;
         trial.instance.update(&start.local);
+
+        // A connector has nothing to say until it's given an operation.
         if start.kind == ExportKind::Connector {
-            // A connector that has ended is reported below.
+            // If the connector has already exited, that's reported below.
             trial.instance.submit(1, &Operation::List, START_WITHIN).unwrap_or_default();
         }
+
         let calls = trial.record.wait(START_WITHIN, |calls| calls.result.is_some());
         calls.require_running()?;
         let help = if calls.keep_alives < KEEP_ALIVES {
@@ -86,7 +89,7 @@ impl Trial {
         Ok((trial, result))
     }
 
-    /// Checks that a start with a wrong config fails.
+    /// Checks that starting with an invalid config fails.
     pub(super) fn refuse(plugin: LoadedPlugin, start: &InstanceArgs) -> Result<(), Failure> {
         let Ok(trial) = Self::new(plugin, start) else { return Ok(()) };
         drop(trial.stop());
@@ -119,7 +122,7 @@ impl Trial {
         }
     }
 
-    /// Returns the problem of an instance that has never been healthy.
+    /// Returns the instance's problem if it has never been healthy.
     pub(super) fn lasting_problem(&self) -> Option<String> {
         let calls = self.record.lock();
         if calls.was_healthy { None } else { calls.problem.clone() }
@@ -128,7 +131,8 @@ impl Trial {
     /// Stops the instance, and frees it.
     pub(super) fn stop(self) -> Result<((), String), Failure> {
         let Self { mut instance, record } = self;
-        // With the same deadline, the SDK would hide an instance that ignores the stop.
+        // Allow more time than we wait. Otherwise, the SDK's own deadline would hide an instance that ignores
+        // the stop.
         instance.stop(StopReason::Restart, 2 * STOP_WITHIN);
         let exit = record.wait(STOP_WITHIN, |calls| calls.exit.is_some()).exit.clone();
         let help = "end the work when the instance is stopped, and call `exited`";
@@ -137,14 +141,13 @@ impl Trial {
         if exit.kind == ExitKind::Panicked {
             return Err((format!("the instance {exit}"), help));
         }
+
+        // The instance's threads may take a moment to finish after `exited`.
         for _ in 0..DESTROY_ATTEMPTS {
             match instance.try_destroy() {
                 Ok(()) => {
-                    return record
-                        .lock()
-                        .violation
-                        .take()
-                        .map_or_else(|| Ok(((), "it ends in time".to_owned())), Err);
+                    let violation = record.lock().violation.take();
+                    return violation.map_or_else(|| Ok(((), "it exits in time".to_owned())), Err);
                 }
                 Err(busy) => instance = busy,
             }
@@ -172,7 +175,7 @@ impl Record {
         self.changed.notify_all();
     }
 
-    /// Waits for a condition, a violation, the end of the instance, or the end of a time.
+    /// Waits until `is_done`, the instance exits, or the time is up.
     fn wait(&self, within: Duration, is_done: impl Fn(&Calls) -> bool) -> MutexGuard<'_, Calls> {
         let is_waiting = |calls: &mut Calls| !is_done(calls) && calls.exit.is_none();
         self.changed
@@ -187,6 +190,7 @@ impl Record {
 
     fn violate(&self, text: String, help: &'static str) {
         self.update(|calls| {
+            // Also end the wait for the first result.
             calls.result.get_or_insert_default();
             calls.violation.get_or_insert((text, help));
         });
@@ -203,10 +207,11 @@ impl HostCallbacks for Record {
         };
         self.lock().has_list |= is_list;
         let has_list = self.lock().has_list;
+
         if let Some(error) = nodes.iter().find_map(|record| record.to_node().err()) {
             self.violate(format!("the daemon would refuse its report: {error}"), "report only valid nodes");
         } else if has_list {
-            self.set_result(format!("its first report has nodes: {}", nodes.len()));
+            self.set_result(format!("nodes in its first report: {}", nodes.len()));
         } else {
             self.violate(
                 "it reports changes before its first list".to_owned(),
@@ -241,6 +246,7 @@ impl RawHostCalls for Recorder {
         } else if call == Call::Heartbeat {
             self.record.update(|calls| calls.keep_alives = calls.keep_alives.saturating_add(1));
         }
+
         let code = self.decoder.call(call);
         if [Code::MALFORMED, Code::OUT_OF_ORDER, Code::TOO_LARGE].contains(&code) {
             let help = "send begin, chunks of complete records, and commit";

@@ -1,4 +1,4 @@
-//! The connector `exec`: commands connect and disconnect the nodes.
+//! The `exec` connector, which runs commands to connect and disconnect nodes.
 
 use std::fmt;
 
@@ -12,34 +12,33 @@ use serde::Deserialize;
 
 use crate::isolation::Variables;
 
-/// Limit of the output of the `list` command.
+/// The most that the `list` command may print.
 const LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Runs commands that connect and disconnect nodes. A command that returns an exit code other than 0 has
-/// failed, and its last lines on standard error are the reason.
+/// Runs commands to connect and disconnect nodes. A nonzero exit code is a failure, and the end of standard
+/// error gives the reason.
 ///
-/// The name of the node is the last argument. If `opts.deadline` is over, the command is killed, with all
-/// processes that it started. No shell is involved: to use pipes, write `["sh", "-c", "…", "sh"]`.
+/// The node's name is the last argument. After `opts.deadline`, the command and its children are killed.
+/// There is no shell; for pipes, write `["sh", "-c", "…", "sh"]`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExecConfig {
-    /// Program and arguments that connect a node.
+    /// Command that connects a node.
     connect: Vec<String>,
-    /// Program and arguments that disconnect a node. Without it, connections are not closed.
+    /// Command that disconnects a node. Without it, connections stay open.
     disconnect: Option<Vec<String>>,
-    /// Program and arguments that print the names of the connected nodes, one in each line. Without it, lost
-    /// connections are not detected.
+    /// Command that prints the connected nodes, one per line. Without it, lost connections go unnoticed.
     list: Option<Vec<String>>,
-    /// Environment variables of the commands. They also get `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
-    /// `SSL_CERT_FILE` and `SSL_CERT_DIR` of `cluster-host`.
+    /// Variables for the commands, which also inherit `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
+    /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     #[serde(default)]
     env: Variables,
-    /// Variables that are copied from the environment of `cluster-host`: names, or prefixes such as `AWS_*`.
+    /// More variables to inherit from the daemon: names, or prefixes such as `AWS_*`.
     #[serde(default)]
     pass_env: Vec<String>,
 }
 
-/// The connector `exec`.
+/// The `exec` connector.
 ///
 /// # Examples
 ///
@@ -70,6 +69,7 @@ impl Connector for Exec {
             ("disconnect", config.disconnect.as_ref()),
             ("list", config.list.as_ref()),
         ];
+
         let mut errors = config.environment().validate();
         for (path, command) in commands {
             let Some(command) = command else { continue };
@@ -109,7 +109,7 @@ impl Connector for Exec {
 
 impl Exec {
     async fn run(&self, command: &[String], node: &NodeName) -> Outcome {
-        // Other nodes choose their names, and the command could take such a name for an option.
+        // Other nodes choose their own names, and the command could mistake this one for an option.
         if node.as_str().starts_with('-') {
             return Outcome::NotPartOfNetwork("the name of the node starts with '-'".into());
         }
@@ -132,8 +132,8 @@ impl ExecConfig {
     }
 }
 
-/// Parses one name in each line. An invalid line is an error, because without its name a connection would
-/// count as lost.
+/// Parses one name per line. An invalid line is an error, because skipping it would make that connection look
+/// lost.
 fn parse_names(output: &[u8]) -> Result<Vec<NodeName>> {
     let text = str::from_utf8(output).context("not UTF-8")?;
     let lines = text.lines().enumerate().map(|(index, line)| (index, line.trim()));

@@ -1,6 +1,6 @@
 //! The built-in connectors: `tcp`, `exec` and `stdio`.
 //!
-//! They are written with `cluster-sdk` like those of other plugins, and are linked into the program.
+//! They are written with `cluster-sdk` like any other plugin, but linked into the program.
 
 mod exec;
 pub mod stdio;

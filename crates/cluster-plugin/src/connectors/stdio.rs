@@ -1,7 +1,7 @@
-//! The connector `stdio`: the process that started `cluster-host run --stdio` connects the nodes.
+//! The `stdio` connector, which lets the process that started `cluster-host run --stdio` connect the nodes.
 //!
-//! Requests are lines of JSON on standard output. A process has only one standard input, so `cluster-host`
-//! reads it and calls [`handle_result`] and [`handle_connection`].
+//! Requests go out as JSON lines on standard output. A process has only one standard input, so `cluster-host`
+//! reads it and passes the replies to [`handle_result`] and [`handle_connection`].
 
 use std::{
     collections::{HashMap, HashSet},
@@ -21,63 +21,61 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-/// The parent process. Empty in a process that was started without `--stdio`.
+/// The parent process. Unset unless the daemon was started with `--stdio`.
 static PARENT: OnceLock<Mutex<Parent>> = OnceLock::new();
 
 #[derive(Default)]
 struct Parent {
-    /// Number of the last request of any connector.
+    /// The last request ID, shared by all connectors.
     last_request: u64,
-    /// Requests in progress.
+    /// Requests in flight.
     requests: HashMap<u64, Pending>,
     /// Running connectors.
     connectors: Vec<Weak<ConnectorContext>>,
 }
 
-/// Request in progress.
+/// A request in flight.
 struct Pending {
-    /// Receiver of the result, until it has arrived.
+    /// Where the result goes. `None` once it has arrived.
     result: Option<oneshot::Sender<OperationResult>>,
-    /// Node of the request. A request for the list concerns all nodes.
+    /// The node that the request is about, or `None` if it's about all of them.
     node: Option<NodeName>,
-    /// Nodes whose connections ended after the request. The result can be older than that.
+    /// Nodes whose connection closed after the request was sent. The result may predate that.
     lost: HashSet<NodeName>,
 }
 
-/// Ends the request with this number when it is dropped. Without a result, the parent process receives
-/// `cancel`.
+/// Ends the request with this ID when dropped. If it has no result yet, the parent process is sent `cancel`.
 struct RequestGuard(u64);
 
 /// The process that started `cluster-host run --stdio` connects the nodes.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StdioConfig {
-    /// Text that each request of the topology contains. The parent process can then connect its nodes in
-    /// another way.
+    /// Text included in each request, so that the parent process can treat this topology differently.
     label: Option<String>,
 }
 
-/// The connector `stdio`.
+/// The `stdio` connector.
 pub struct Stdio {
     config: StdioConfig,
     /// Keeps the connector registered.
     _context: Arc<ConnectorContext>,
 }
 
-/// Result of a request. Without `error` and `retained`, the request succeeded.
+/// The result of a request. It succeeded unless `error` or `retained` is set.
 #[derive(Debug, Default, Deserialize)]
 pub struct OperationResult {
     /// Why the request failed.
     pub error: Option<String>,
-    /// Why the parent process does not close the connection.
+    /// Why the parent process is keeping the connection open.
     pub retained: Option<String>,
-    /// All connected nodes for the request `list`, and the visible ones for `test_connections`.
+    /// For `list`, all connected nodes. For `test_connections`, the visible ones.
     pub nodes: Option<Vec<String>>,
-    /// Nodes that did not answer. Only for the request `test_connections`.
+    /// For `test_connections`, the nodes that didn't answer.
     pub silent: Option<Vec<String>>,
 }
 
-/// Request to the parent process.
+/// A request to the parent process.
 #[derive(Debug, Serialize)]
 struct Request<'a> {
     #[serde(rename = "type")]
@@ -89,7 +87,7 @@ struct Request<'a> {
     label: Option<&'a str>,
 }
 
-/// Allows the connector `stdio`. Call this function if a parent process reads standard output.
+/// Enables the `stdio` connector. Call this if a parent process reads standard output.
 pub fn enable() {
     PARENT.get_or_init(Mutex::default);
 }
@@ -102,14 +100,16 @@ pub fn is_enabled() -> bool {
 /// Handles the result of a request.
 pub fn handle_result(id: u64, result: OperationResult) {
     if let Some(request) = parent().and_then(|mut parent| parent.requests.get_mut(&id)?.result.take()) {
-        // The request may have exceeded its deadline.
+        // Nobody is listening if the request has missed its deadline.
         drop(request.send(result));
     }
 }
 
-/// Handles a connection that the parent process opened, or that was closed for a reason.
+/// Handles a connection that the parent process opened (`Ok`), or that closed for the given reason.
 pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
     let Some(mut parent) = parent() else { return };
+
+    // Make sure that an older result doesn't resurrect a connection that has closed since.
     for request in parent.requests.values_mut() {
         if state.is_ok() {
             request.lost.remove(node);
@@ -117,6 +117,7 @@ pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
             request.lost.insert(node.clone());
         }
     }
+
     for connector in parent.connectors.iter().filter_map(Weak::upgrade) {
         match state {
             Ok(()) => connector.connection_up(node),
@@ -125,8 +126,8 @@ pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
     }
 }
 
-/// Lets the parent process ping its connections, with a time limit. Returns the connected nodes, and the nodes
-/// that did not answer. It waits as long as the parent process is paused.
+/// Asks the parent process to ping its connections within `limit`. Returns the connected nodes, and those
+/// that didn't answer. If the parent process is paused, this waits for it.
 ///
 /// # Errors
 /// The parent process has ended, or the test has failed. A connected node has a name that is not valid here.
@@ -134,6 +135,7 @@ pub async fn test_connections(limit: Duration) -> Result<(Vec<NodeName>, Vec<Nod
     let (guard, result) = RequestGuard::new(None)?;
     send_later(json!({ "type": "test_connections", "id": guard.0, "timeout_ms": limit.as_millis() }))?;
     let OperationResult { error, nodes, silent, .. } = result.await?;
+
     let names =
         |names: Vec<String>| names.iter().map(|name| NodeName::try_new(name)).collect::<Result<_, _>>();
     match (nodes, silent) {
@@ -142,19 +144,19 @@ pub async fn test_connections(limit: Duration) -> Result<(Vec<NodeName>, Vec<Nod
     }
 }
 
-/// Lets the parent process close its connections to these nodes.
+/// Asks the parent process to close its connections to these nodes.
 pub fn close_connections(nodes: &[NodeName]) {
     let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
-    // Without a thread, Erlang's tick closes the connections.
+    // If no thread can be started, Erlang's tick will close the connections eventually.
     drop(send_later(json!({ "type": "close_connections", "nodes": nodes })));
 }
 
-/// Sends a message from a thread of its own, so that the caller never waits.
+/// Sends a message from a separate thread, so that the caller never blocks.
 fn send_later(message: Value) -> io::Result<()> {
     thread::Builder::new().name("stdio request".to_owned()).spawn(move || send(&message)).map(drop)
 }
 
-/// Writes a message for the parent process as one line. Waits while the parent process does not read.
+/// Writes a message to the parent process as one line. Blocks while the parent isn't reading.
 ///
 /// # Errors
 /// The parent process has ended.
@@ -207,7 +209,7 @@ impl Connector for Stdio {
         if let Some(error) = error {
             return Err(anyhow!(error));
         }
-        // Connections to other nodes, such as remote shells, can have names that are not valid here.
+        // Other connections, such as remote shells, can have names that aren't valid here.
         let connected = |name: &String| NodeName::try_new(name).ok().filter(|node| !lost.contains(node));
         Ok(nodes.map(|nodes| nodes.iter().filter_map(connected).collect()))
     }
@@ -232,15 +234,19 @@ impl Stdio {
         node: Option<&NodeName>,
     ) -> Result<(OperationResult, HashSet<NodeName>)> {
         let (guard, result) = RequestGuard::new(node)?;
-        let (id, label) = (guard.0, self.config.label.as_deref());
-        send(&Request { kind, id, node: node.map(NodeName::as_str), label })?;
+        send(&Request {
+            kind,
+            id: guard.0,
+            node: node.map(NodeName::as_str),
+            label: self.config.label.as_deref(),
+        })?;
         let result = result.await?;
         Ok((result, guard.take().map(|request| request.lost).unwrap_or_default()))
     }
 }
 
 impl RequestGuard {
-    /// Begins a request about a node, or about all nodes.
+    /// Registers a request about one node, or about all of them.
     fn new(node: Option<&NodeName>) -> Result<(Self, oneshot::Receiver<OperationResult>)> {
         let (sender, result) = oneshot::channel();
         let mut parent = parent().context("there is none")?;
@@ -260,7 +266,7 @@ impl RequestGuard {
 impl Drop for RequestGuard {
     fn drop(&mut self) {
         if self.take().is_some_and(|request| request.result.is_some()) {
-            // An error means that the parent process has ended.
+            // An error only means that the parent process has exited.
             drop(send(&Request { kind: "cancel", id: self.0, node: None, label: None }));
         }
     }

@@ -1,8 +1,8 @@
-//! The connector `tcp`: a node is connected while its port accepts connections.
+//! The `tcp` connector, which counts a node as connected while its port accepts connections.
 //!
-//! By default, each connection is closed immediately, as in the TCP checks of Consul and Kubernetes. With
-//! `hold`, one connection stays open, and ends when the other side closes it or does not answer keepalives.
-//! Nothing is ever sent.
+//! By default, each connection is closed right away, like the TCP checks in Consul and Kubernetes. With
+//! `hold`, one connection stays open until the other side closes it or stops answering keepalives. Nothing is
+//! ever sent.
 
 use std::{
     cell::RefCell,
@@ -30,46 +30,44 @@ use tokio::{
 
 use crate::platform;
 
-/// Limit of the addresses of a node that are tried.
+/// How many of a node's addresses are tried.
 const ADDRESSES_MAX: usize = 8;
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 512;
-/// Time between unanswered keepalives, the shortest that the kernel allows. At 10 % loss, three keepalives in
-/// 10 s lost 74 of 1,000 connections in a minute, and this interval lost none.
+/// The time between unanswered keepalives, and the shortest that the kernel allows. At 10 % packet loss,
+/// three keepalives in 10 s dropped 74 of 1,000 connections within a minute, while this interval dropped
+/// none.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limit of a repeated short connection. Linux sends a second SYN after 1 s, and waits longer for later
-/// ones, so new attempts lose less time to lost packets.
+/// The timeout for each repeated connection. Linux resends a SYN after 1 s and then backs off, so starting
+/// over loses less time to packet loss.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The kernel measures keepalives in whole seconds.
 const DEAD_AFTER_MIN: Duration = Duration::from_secs(1);
-/// Limit of the kernel for the interval of keepalives.
+/// The kernel's limit for the keepalive interval.
 const DEAD_AFTER_MAX: Duration = Duration::from_secs(32_767);
 
 /// Checks that a TCP port of each node accepts connections.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TcpConfig {
-    /// Port on which each node listens. A port in an address of a node takes precedence.
+    /// Port to connect to, unless the node's address has one.
     port: u16,
-    /// Whether to keep one connection open, instead of repeating short ones. Then the end of a process is
-    /// noticed immediately. Use it only for a port that is made for it: HTTP servers close idle connections,
-    /// or use a thread for each.
+    /// Keep one connection open, so that a crash is noticed at once. Avoid it with HTTP servers, which close
+    /// idle connections or spend a thread on each.
     #[serde(default)]
     hold: bool,
-    /// Time between two short connections. Each service receives one from each other node in this time.
-    /// Default: "2s".
+    /// How often each node connects to every other one, without `hold`. Default: "2s".
     #[serde(default)]
     interval: Option<ConfigDuration>,
-    /// Time without any answer after which a node counts as disconnected. A refused connection counts
-    /// immediately.
+    /// How long a node may stay silent before it's disconnected. A refusal counts at once.
     #[serde(default = "default_dead_after")]
     dead_after: ConfigDuration,
-    /// Time limit for connecting to each address of a node.
+    /// Timeout for each of a node's addresses.
     #[serde(default = "default_connect_timeout")]
     connect_timeout: ConfigDuration,
 }
 
-/// The connector `tcp`.
+/// The `tcp` connector.
 ///
 /// # Examples
 ///
@@ -149,11 +147,13 @@ impl Connector for Tcp {
             Ok(addresses) => addresses,
             Err(reason) => return Outcome::Unreachable(reason.into()),
         };
+
         let connected = self.connections.borrow().get(node.name()).map(|connection| connection.remote);
         if connected.is_some_and(|remote| addresses.contains(&remote)) {
             return Outcome::Done;
         }
-        // The node does not have the address of the old connection any more.
+
+        // Any existing connection leads to an address that the node no longer has.
         drop(self.connections.borrow_mut().remove(node.name()));
         match self.config.dial(&addresses).await {
             Ok((stream, remote)) => {
@@ -186,6 +186,7 @@ impl Connector for Tcp {
                 return vec![Check::fail("resolution", reason, fix)];
             }
         };
+
         // The connection is closed immediately, and the service receives nothing.
         match config.dial(&addresses).await {
             Ok((_stream, remote)) => vec![Check::pass("tcp", format!("{remote} accepts connections"))],
@@ -206,7 +207,7 @@ impl Connector for Tcp {
 }
 
 impl TcpConfig {
-    /// Returns the possible addresses of a node, the preferred ones first.
+    /// Returns a node's addresses in order of preference.
     async fn resolve(&self, node: &Node) -> Result<Vec<SocketAddr>, String> {
         let mut candidates: Vec<&str> = node.addresses().collect();
         if candidates.is_empty() {
@@ -235,7 +236,7 @@ impl TcpConfig {
         Ok(distinct)
     }
 
-    /// Connects to the first address that accepts, or returns the error of each address.
+    /// Connects to the first address that accepts, or returns every address's error.
     async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
         let mut reasons = Vec::new();
         for address in addresses {
@@ -255,8 +256,10 @@ impl TcpConfig {
 }
 
 impl Tcp {
+    /// Watches a freshly connected node, and reports when its connection is lost.
     fn keep(&self, name: NodeName, mut stream: TcpStream, remote: SocketAddr) {
-        let (connections, ctx) = (Rc::clone(&self.connections), self.ctx.clone());
+        let connections = Rc::clone(&self.connections);
+        let ctx = self.ctx.clone();
         let TcpConfig { hold, interval, dead_after, .. } = self.config;
         let task = spawn_local({
             let name = name.clone();
@@ -268,7 +271,8 @@ impl Tcp {
                     reconnect(remote, interval.map_or(INTERVAL_DEFAULT, ConfigDuration::get), dead_after)
                         .await
                 };
-                // Removing a connection aborts this task, so the connection is still the current one.
+
+                // Removing a connection aborts this task, so the entry must still be ours.
                 drop(connections.borrow_mut().remove(&name));
                 ctx.connection_down(&name, format!("{remote}: {reason}"));
             }
@@ -315,13 +319,13 @@ fn endpoint(text: &str, port: u16) -> Endpoint<'_> {
     }
 }
 
-/// Whether the connection ends where it starts. The kernel can choose the port of the service for the local
-/// end, if no process listens there.
+/// Whether the socket has connected to itself. That can happen when nothing listens on a local port, and the
+/// kernel picks that same port for our end.
 fn is_to_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(peer)) if local == peer)
 }
 
-/// Makes the kernel end the connection if the other side does not answer for `dead_after`.
+/// Makes the kernel drop the connection once the other side has been silent for `dead_after`.
 fn set_keepalive(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let idle = (dead_after / 3).max(KEEPALIVE_INTERVAL);
@@ -331,11 +335,11 @@ fn set_keepalive(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
     platform::limit_silence(&socket, dead_after, u32::try_from(keepalives).unwrap_or(u32::MAX).max(1))
 }
 
-/// Makes short connections until the node refuses one or does not answer, and returns the reason.
+/// Keeps making short connections until the node refuses one or stops answering, and returns the reason.
 async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDuration) -> String {
     loop {
         let deadline = Instant::now() + dead_after.get();
-        // Nodes that started together must not connect at the same time.
+        // The jitter keeps nodes that started together from connecting in lockstep.
         sleep(interval.mul_f64(0.8 + 0.2 * fastrand::f64())).await;
         let attempts = async {
             loop {
@@ -344,6 +348,8 @@ async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDur
                 }
             }
         };
+
+        // Allow one full attempt, even if `interval` is longer than `dead_after`.
         match timeout_at(deadline.max(Instant::now() + ATTEMPT_TIMEOUT), attempts).await {
             Ok(Ok(stream)) if is_to_itself(&stream) => return "connected to itself".to_owned(),
             Ok(Ok(_closed_here)) => {}
@@ -353,7 +359,7 @@ async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDur
     }
 }
 
-/// Ignores everything that is received, and returns why the connection ended.
+/// Discards everything that arrives, and returns why the connection ended.
 async fn read_to_end(stream: &mut TcpStream) -> String {
     let mut buffer = [0; READ_BYTES];
     loop {

@@ -1,4 +1,4 @@
-//! SHA-256 of the content of a file.
+//! The SHA-256 hash of a file's content.
 
 use std::{
     fmt,
@@ -11,10 +11,10 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use sha2::{Digest as _, Sha256};
 
-/// Size of one read.
+/// How much is read at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// SHA-256 of a content, written as 64 hexadecimal digits.
+/// A SHA-256 hash, written as 64 hexadecimal digits.
 ///
 /// # Examples
 ///
@@ -42,7 +42,7 @@ impl ContentHash {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// Computes the hash of a file, and leaves its position at the beginning.
+    /// Hashes a file, and rewinds it afterwards.
     pub(super) fn of(mut file: &File) -> io::Result<Self> {
         let mut hasher = Sha256::new();
         let mut buffer = vec![0; CHUNK_BYTES];

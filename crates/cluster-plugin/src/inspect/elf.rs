@@ -1,7 +1,8 @@
 //! Reads the handshake from an ELF file, and checks that the dynamic loader can load the file safely.
 //!
-//! The dynamic loader does not check files. If a file is cut off, the process ends with SIGBUS when it reads
-//! a page beyond the end. Therefore everything that the loader reads is checked here to be inside the file.
+//! The dynamic loader doesn't validate files. Given a truncated one, the process dies of SIGBUS as soon as it
+//! touches a page beyond the end. So we first check that everything the loader will read lies inside the
+//! file.
 
 mod contents;
 
@@ -24,7 +25,7 @@ type Segment = <Header as object::read::elf::FileHeader>::ProgramHeader;
 type Section = <Header as object::read::elf::FileHeader>::SectionHeader;
 type Sections<'d, R> = object::read::elf::SectionTable<'d, Header, R>;
 
-/// An ELF file whose header tables are inside the file.
+/// An ELF file whose header tables are known to lie inside it.
 struct Image<'d, R: ReadRef<'d>> {
     data: R,
     endian: NativeEndian,
@@ -57,6 +58,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     image.check_sections()?;
     image.check_type()?;
     image.check_dynamic()?;
+
     let (symbol, address) = image.plugin_symbol()?;
     if let Some(path) = image.search_path()? {
         return Err(RejectReason::SearchPath(path));
@@ -64,6 +66,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     if image.has_text_relocations() {
         return Err(RejectReason::TextRelocations);
     }
+
     Ok(PluginLibrary {
         handshake: image.handshake(address)?,
         symbol,
@@ -87,7 +90,7 @@ pub(super) fn newest_glibc_defined<'d, R: ReadRef<'d>>(data: R) -> Option<GlibcV
     newest
 }
 
-/// Checks the first bytes, whose meaning is the same in all ELF files.
+/// Checks the identification bytes, which mean the same in every ELF file.
 fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     const IDENT_BYTES: u64 = 16;
     let bytes = data.len().map_err(|()| unreadable())?;
@@ -98,6 +101,8 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     if !start.starts_with(&elf::ELFMAG) {
         return Err(RejectReason::NotElf(String::from_utf8_lossy(start).into_owned()));
     }
+
+    // `EI_CLASS` and `EI_DATA`.
     let (Some(class), Some(order)) = (start.get(4), start.get(5)) else {
         return Err(RejectReason::CutOff { part: "the ELF header", end: IDENT_BYTES, bytes });
     };
@@ -109,6 +114,7 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     if theirs != u64::BITS {
         return Err(RejectReason::OtherClass { theirs });
     }
+
     let is_big_endian = match elf::DataEncoding(*order) {
         elf::ELFDATA2LSB => false,
         elf::ELFDATA2MSB => true,
@@ -117,6 +123,7 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     if is_big_endian != cfg!(target_endian = "big") {
         return Err(RejectReason::OtherByteOrder);
     }
+
     let end = size_of::<Header>() as u64;
     if bytes < end {
         return Err(RejectReason::CutOff { part: "the ELF header", end, bytes });
@@ -154,6 +161,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         if sections.is_empty() {
             return Err(RejectReason::Damaged("there are no section headers".to_owned()));
         }
+
         let dynamic = sections.dynamic(endian, data).map_err(damaged)?;
         let dynamic = dynamic
             .iter()
@@ -178,7 +186,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         Ok(())
     }
 
-    /// Checks that the sections are inside the file. The last section is at the end, so this detects every
+    /// Checks that the sections lie inside the file. The last one sits at the very end, so this catches any
     /// truncation.
     fn check_sections(&self) -> Result<(), RejectReason> {
         for section in self.sections.iter() {
@@ -191,6 +199,9 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
 
     fn check_type(&self) -> Result<(), RejectReason> {
         let header = Header::parse(self.data).map_err(damaged)?;
+
+        // A position-independent executable has the same type as a library, and only this flag tells them
+        // apart.
         let is_executable = self.dynamic(elf::DT_FLAGS_1).is_some_and(|flags| flags & elf::DF_1_PIE.0 != 0);
         Err(RejectReason::NotSharedLibrary(match header.e_type(self.endian) {
             elf::ET_DYN if !is_executable => return Ok(()),
@@ -201,14 +212,18 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         }))
     }
 
-    /// Checks that the tables of the dynamic loader are inside the mapped segments.
+    /// Checks that the dynamic loader's tables lie inside the mapped segments.
     fn check_dynamic(&self) -> Result<(), RejectReason> {
+        // The loader finds the table through the segment, and we read it through the section, so they must be
+        // the same one.
         let segment = self.segments.iter().find(|segment| segment.p_type(self.endian) == elf::PT_DYNAMIC);
         let start = segment.map(|segment| segment.p_offset(self.endian));
         let section = self.sections.iter().find(|section| section.sh_type(self.endian) == elf::SHT_DYNAMIC);
         if start.is_none() || start != section.map(|section| section.sh_offset(self.endian)) {
             return Err(RejectReason::Damaged("there is no dynamic table, or there are two".to_owned()));
         }
+
+        // Where the size isn't recorded, at least the first byte must exist.
         let size = |tag| self.dynamic(tag).unwrap_or(1);
         for (tag, size) in [
             (elf::DT_STRTAB, size(elf::DT_STRSZ)),
@@ -241,7 +256,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         self.dynamic.iter().find(|(other, _)| *other == tag).map(|(_, value)| *value)
     }
 
-    /// Returns the position in the file of the bytes at an address.
+    /// Returns where in the file the bytes at a virtual address are.
     fn file_range(&self, address: u64, size: u64) -> Option<Range<u64>> {
         self.segments.iter().find_map(|segment| {
             if segment.p_type(self.endian) != elf::PT_LOAD {
@@ -249,7 +264,9 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             }
             let (start, file_bytes) = segment.file_range(self.endian);
             let offset = address.checked_sub(segment.p_vaddr(self.endian))?;
-            (offset.checked_add(size)? <= file_bytes).then_some(())?;
+            if offset.checked_add(size)? > file_bytes {
+                return None;
+            }
             let start = start.checked_add(offset)?;
             Some(start..start.checked_add(size)?)
         })

@@ -10,13 +10,13 @@ use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR};
 use super::{ExportId, GlibcVersion};
 use crate::platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE};
 
-/// Limit of the size of a plugin file.
+/// The largest plugin file that is accepted.
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Fix of [`RejectReason::StaticProgram`].
+/// The fix for [`RejectReason::StaticProgram`].
 pub(crate) const STATIC_PROGRAM_HELP: &str =
     "use a cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic)";
 
-/// A plugin file that is not loaded. None of its code has run, and the other plugins are not affected.
+/// A plugin file that won't be loaded. None of its code has run, and other plugins are unaffected.
 ///
 /// # Examples
 ///
@@ -41,7 +41,7 @@ pub enum RejectReason {
     /// The file cannot be opened or read.
     #[error("cannot be read: {0}")]
     Unreadable(#[source] std::io::Error),
-    /// The file is a symbolic link, whose target could change between the check and the loading.
+    /// The file is a symbolic link, whose target could change between checking and loading it.
     #[error("a symbolic link to {}", describe_target(target.as_deref()))]
     Symlink {
         /// The file at the end of the link, if there is one.
@@ -50,12 +50,12 @@ pub enum RejectReason {
     /// The file is a FIFO, a device, a socket or a directory.
     #[error("{0}, not a regular file")]
     NotRegular(&'static str),
-    /// The owner of the file is neither root nor the daemon's user, and could change the code.
+    /// The file's owner is neither root nor the daemon's user, and could change the code.
     #[error("belongs to uid {uid}, but cluster-host runs as uid {euid}")]
     OtherOwner {
-        /// User ID of the owner.
+        /// The owner's user ID.
         uid: u32,
-        /// User ID of the daemon.
+        /// The daemon's user ID.
         euid: u32,
     },
     /// Other users can change the code.
@@ -64,14 +64,14 @@ pub enum RejectReason {
         /// Permission bits of the file.
         mode: u32,
     },
-    /// The owner of a directory above the file could replace the file.
+    /// The owner of a parent directory could replace the file.
     #[error("the directory {} belongs to uid {uid}, but cluster-host runs as uid {euid}", directory.display())]
     DirectoryOfOtherOwner {
         /// The directory.
         directory: PathBuf,
-        /// User ID of the owner.
+        /// The owner's user ID.
         uid: u32,
-        /// User ID of the daemon.
+        /// The daemon's user ID.
         euid: u32,
     },
     /// Other users can replace the file.
@@ -94,7 +94,7 @@ pub enum RejectReason {
     /// The file is neither an ELF file nor a Mach-O file.
     #[error("not a shared library: it starts with {0:?}")]
     NotElf(String),
-    /// A part of the file is missing. Loading it would end the process with SIGBUS.
+    /// Part of the file is missing. Loading it would kill the process with SIGBUS.
     #[error("cut off: {part} ends at byte {end}, the file at {bytes}")]
     CutOff {
         /// Name of the part.
@@ -104,7 +104,7 @@ pub enum RejectReason {
         /// End of the file.
         bytes: u64,
     },
-    /// The structures of the file contradict each other.
+    /// The file's structures contradict each other.
     #[error("damaged library: {0}")]
     Damaged(String),
     /// The file was built for another word size.
@@ -125,10 +125,10 @@ pub enum RejectReason {
     /// The file is an executable, an object file or a core dump.
     #[error("{0}, not a shared library")]
     NotSharedLibrary(&'static str),
-    /// The file is a library without the symbol of a plugin.
+    /// The file is a library, but doesn't export a plugin symbol.
     #[error("a valid shared library, but not a cluster-host plugin")]
     NotPlugin,
-    /// The file has several symbols of plugins.
+    /// The file exports more than one plugin symbol.
     #[error("exports several plugins: {}", .0.join(", "))]
     SeveralPlugins(Vec<String>),
     /// The plugin was built for another major version of the ABI.
@@ -142,10 +142,10 @@ pub enum RejectReason {
     /// The plugin could load libraries from directories that are not checked.
     #[error("has its own library search path ({0:?})")]
     SearchPath(String),
-    /// The same for a plugin for macOS, which needs another fix.
+    /// The same for a macOS plugin, which needs a different fix.
     #[error("has its own library search path ({0:?})")]
     MachOSearchPath(String),
-    /// The file for macOS has no single handshake.
+    /// The file is a macOS universal binary, so it has no single handshake.
     #[error("a universal file, with code for several processors")]
     Universal,
     /// The dynamic loader would have to make the code writable.
@@ -173,19 +173,19 @@ pub enum RejectReason {
     /// The function tables have an unknown format.
     #[error("has interface {0}, which this version of cluster-host does not know")]
     OtherInterface(u32),
-    /// A panic of the plugin would end this process.
+    /// A panic in the plugin would abort this process.
     #[error("built with panic=abort: a panic of the plugin would end cluster-host")]
     PanicAborts,
-    /// The plugin needs features that a later version of `cluster-host` has.
+    /// The plugin needs features from a later version of `cluster-host`.
     #[error("needs features that this version of cluster-host does not have (bits {0:#x})")]
     FeaturesMissing(u32),
-    /// The file could change between the check and the loading, because no copy can be made.
+    /// No private copy can be made, so the file could change between checking and loading it.
     #[error("cannot be copied to {SEALED_COPY_PLACE}: {0}")]
     NoSealedCopy(#[source] std::io::Error),
-    /// The configuration pins plugins, but not this one, which has these strategies and connectors.
+    /// The configuration pins plugins, but not this one. The list has its strategies and connectors.
     #[error("not pinned: the config file pins plugins, but not this file")]
     NotPinned(Vec<ExportId>),
-    /// The processor does not have instructions that the plugin uses.
+    /// The plugin uses instructions that this processor lacks.
     #[error("needs a processor with {}, which this machine does not have", .0.join(", "))]
     CpuFeaturesMissing(Vec<&'static str>),
     /// This program has no dynamic loader.
@@ -267,7 +267,7 @@ impl RejectReason {
         })
     }
 
-    /// Returns the value of the reason in metrics.
+    /// Returns the reason's label in metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -305,7 +305,7 @@ fn describe_target(target: Option<&Path>) -> String {
     target.map_or_else(|| "a missing file".to_owned(), |target| target.display().to_string())
 }
 
-/// Returns the users who can write, in the terms of file modes.
+/// Returns who else can write: `group` or `world`.
 fn writers(mode: u32) -> &'static str {
     if mode & 0o002 == 0 { "group" } else { "world" }
 }

@@ -1,15 +1,15 @@
-//! Identity of the strategies and connectors that a plugin exports.
+//! Identifies a strategy or connector that a plugin exports.
 
 use std::fmt;
 
 use cluster_sdk::ExportKind;
 
-/// Kind and name of a strategy or connector.
+/// The kind and name of a strategy or connector.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExportId {
     /// Strategy or connector.
     pub kind: ExportKind,
-    /// Name in a configuration.
+    /// The name used in a config file.
     pub name: String,
 }
 

@@ -1,4 +1,4 @@
-//! Version of the GNU C library.
+//! Versions of the GNU C library.
 
 use std::fmt;
 
@@ -23,10 +23,10 @@ pub struct GlibcVersion {
 }
 
 impl GlibcVersion {
-    /// Parses the name of a symbol version such as `GLIBC_2.34`. Returns `None` for names without a version.
+    /// Parses a symbol version such as `GLIBC_2.34`. Returns `None` if the name has no version number.
     pub(super) fn parse(symbol_version: &[u8]) -> Option<Self> {
         let version = str::from_utf8(symbol_version).ok()?.strip_prefix("GLIBC_")?;
-        // Libraries with packed relocations have this name. glibc supports them since 2.36.
+        // Libraries with packed relocations require this name, which glibc has had since 2.36.
         if version == "ABI_DT_RELR" {
             return Some(Self { major: 2, minor: 36 });
         }

@@ -1,13 +1,13 @@
-//! The parts of a shared library that are the same in ELF and in Mach-O.
+//! What ELF and Mach-O libraries have in common.
 
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, SYMBOL_PREFIX, SYMBOL_PREFIX_ANY_MAJOR};
 
 use super::{GlibcVersion, RejectReason};
 
-/// Maximum number of needed libraries that are listed.
+/// How many of a plugin's library dependencies are listed.
 pub(super) const LIBRARIES_MAX: usize = 64;
 
-/// Plugin information in a shared library.
+/// What a shared library says about the plugin in it.
 #[derive(Debug)]
 pub(super) struct PluginLibrary {
     /// The exported symbol that makes the file a plugin.
@@ -20,12 +20,12 @@ pub(super) struct PluginLibrary {
     pub(super) libraries: Vec<String>,
 }
 
-/// The exported symbols of a library that belong to plugins.
+/// Collects a library's exported plugin symbols.
 #[derive(Debug, Default)]
 pub(super) struct PluginSymbols<'d> {
     /// Names and addresses for this major version of the ABI.
     plugins: Vec<(&'d str, u64)>,
-    /// Major version and name of the first other plugin.
+    /// The major version and name of the first plugin for a different ABI.
     other_abi: Option<(&'d str, &'d str)>,
 }
 
@@ -40,7 +40,7 @@ impl<'d> PluginSymbols<'d> {
         }
     }
 
-    /// Returns the symbol that makes the library a plugin, and its address.
+    /// Returns the library's one plugin symbol and its address, or why there isn't exactly one.
     pub(super) fn into_only(self) -> Result<(String, u64), RejectReason> {
         match (self.plugins.as_slice(), self.other_abi) {
             ([(name, address)], _) => Ok(((*name).to_owned(), *address)),
@@ -55,7 +55,7 @@ impl<'d> PluginSymbols<'d> {
     }
 }
 
-/// Checks that a part of a file ends before the file does.
+/// Checks that a part of a file doesn't extend past its end.
 pub(super) fn check_inside(
     part: &'static str,
     start: u64,

@@ -1,4 +1,4 @@
-//! The C library, the target and the processor of this machine.
+//! Finds out which C library and processor features this machine has.
 
 use std::{fs, fs::File, path::Path, sync::OnceLock};
 
@@ -14,7 +14,7 @@ pub(super) fn target() -> &'static str {
 
 /// Returns the version of glibc that this process uses, or `None` with another C library.
 ///
-/// It is read from the file of the library, which needs no call into C.
+/// The version is read from the library's file, which avoids an unsafe call into C.
 pub(super) fn glibc() -> Option<GlibcVersion> {
     static GLIBC: OnceLock<Option<GlibcVersion>> = OnceLock::new();
     *GLIBC.get_or_init(|| {
@@ -29,13 +29,14 @@ pub(super) fn glibc() -> Option<GlibcVersion> {
     })
 }
 
-/// Returns the names of the processor features in `needed` that this machine does not have. Bit N of `needed`
-/// stands for the feature with index N in [`CPU_FEATURES`].
+/// Returns the processor features in `needed` that this machine lacks. Bit N of `needed` stands for entry N
+/// of [`CPU_FEATURES`].
 pub(super) fn missing_cpu_features(needed: u64) -> Vec<&'static str> {
     let is_missing = |bit: usize, name| needed & (1 << bit) != 0 && !has_cpu_feature(name);
     let known = CPU_FEATURES.iter().enumerate();
     let mut missing: Vec<_> =
         known.filter(|(bit, name)| is_missing(*bit, name)).map(|(_, name)| *name).collect();
+
     if needed >> CPU_FEATURES.len() != 0 {
         missing.push("features that this version of cluster-host does not know");
     }
@@ -57,7 +58,7 @@ fn has_cpu_feature(name: &str) -> bool {
     }
 }
 
-// Rust enables `aes` in all builds for the processors of Apple.
+// Rust enables `aes` in every build for Apple's processors.
 #[cfg(target_arch = "aarch64")]
 fn has_cpu_feature(name: &str) -> bool {
     name == "aes" && std::arch::is_aarch64_feature_detected!("aes")

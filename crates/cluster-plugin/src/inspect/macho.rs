@@ -1,6 +1,6 @@
-//! Reads the handshake from a Mach-O file, the format of macOS.
+//! Reads the handshake from a Mach-O file, the library format on macOS.
 //!
-//! The dynamic loader of macOS validates the structures that it uses, so this module checks less than `elf`.
+//! The macOS dynamic loader validates the structures that it uses, so this module checks less than `elf`.
 
 use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
 use object::{
@@ -14,11 +14,11 @@ use super::{
     library::{PluginLibrary, PluginSymbols, check_inside, damaged, unreadable},
 };
 
-// Both processors of macOS have 64 bits and are little-endian.
+// Both processors that macOS runs on are 64-bit and little-endian.
 type Header = macho::MachHeader64<LittleEndian>;
 const ENDIAN: LittleEndian = LittleEndian;
 const MAGIC: [u8; 4] = macho::MH_MAGIC_64.to_le_bytes();
-/// Start of a file with code for several processors.
+/// How a file with code for several processors begins.
 const UNIVERSAL_MAGIC: [u8; 4] = macho::FAT_MAGIC.to_be_bytes();
 
 /// Whether a file starts like a Mach-O file.
@@ -31,6 +31,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     if starts_with(data, UNIVERSAL_MAGIC) {
         return Err(RejectReason::Universal);
     }
+
     let bytes = data.len().map_err(|()| unreadable())?;
     let header_bytes = size_of::<Header>() as u64;
     check_inside("the Mach-O header", 0, header_bytes, bytes)?;
@@ -41,7 +42,10 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
         macho::MH_EXECUTE => return Err(RejectReason::NotSharedLibrary("an executable")),
         _ => return Err(RejectReason::NotSharedLibrary("a Mach-O file of another type")),
     }
-    let (mut segments, mut table, mut search_path) = (Vec::new(), None, None);
+
+    let mut segments = Vec::new();
+    let mut table = None;
+    let mut search_path = None;
     let mut libraries = Vec::new();
     for command in header.load_commands(ENDIAN, data, 0).map_err(damaged)? {
         let command = command.map_err(damaged)?;
@@ -67,6 +71,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
             _ => {}
         }
     }
+
     let (symbol, address) = plugin_symbol(data, table.ok_or(RejectReason::NotPlugin)?)?;
     if let Some(path) = search_path {
         return Err(RejectReason::MachOSearchPath(String::from_utf8_lossy(path).into_owned()));
@@ -88,9 +93,10 @@ fn plugin_symbol<'d, R: ReadRef<'d>>(
     let table = table.symbols::<Header, R>(ENDIAN, data).map_err(damaged)?;
     let mut symbols = PluginSymbols::default();
     for symbol in table.iter().filter(|symbol| symbol.is_definition() && symbol.n_type().is_ext()) {
-        // Reading fails for names of more than 4 KiB, which debug builds have. A plugin's name is short.
+        // Reading fails for names longer than 4 KiB, which debug builds have. A plugin's name is short, so
+        // skip them.
         let name = symbol.name(ENDIAN, table.strings()).unwrap_or_default();
-        // The names of C have a leading underscore in the file.
+        // C symbols have a leading underscore in the file.
         if let Some(name) = name.strip_prefix(b"_") {
             symbols.add(name, symbol.n_value(ENDIAN));
         }
@@ -106,7 +112,9 @@ fn handshake<'d, R: ReadRef<'d>>(
 ) -> Option<[u8; HANDSHAKE_BYTES]> {
     let (start, size) = segment.file_range(ENDIAN);
     let offset = address.checked_sub(segment.vmaddr(ENDIAN))?;
-    (offset.checked_add(HANDSHAKE_BYTES as u64)? <= size).then_some(())?;
+    if offset.checked_add(HANDSHAKE_BYTES as u64)? > size {
+        return None;
+    }
     data.read_bytes_at(start.checked_add(offset)?, HANDSHAKE_BYTES as u64).ok()?.try_into().ok()
 }
 

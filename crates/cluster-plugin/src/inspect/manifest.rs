@@ -1,4 +1,4 @@
-//! Name, version and exports of a plugin, read from its handshake.
+//! A plugin's name, version and exports, as read from its handshake.
 
 use cluster_sdk::{
     ExportKind,
@@ -10,7 +10,7 @@ use cluster_sdk::{
 
 use super::{ExportId, RejectReason};
 
-/// Name, version and exports of a plugin.
+/// A plugin's name, version and exports.
 ///
 /// # Examples
 ///
@@ -27,7 +27,7 @@ use super::{ExportId, RejectReason};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PluginManifest {
-    /// Name of the plugin, which is the name of its crate.
+    /// The plugin's name, which is the name of its crate.
     pub name: String,
     /// Version of the plugin.
     pub version: String,
@@ -37,22 +37,22 @@ pub struct PluginManifest {
     pub rustc: String,
     /// Target triple.
     pub target: String,
-    /// Minor version of the ABI. The major version is that of this program.
+    /// The ABI's minor version. The major version always matches this program's.
     pub abi_minor: u32,
     /// Whether panics unwind, so that `cluster-host` can catch them.
     pub unwinds: bool,
-    /// Whether the plugin was built from the repository of `cluster-host`.
+    /// Whether the plugin claims to have been built from the `cluster-host` repository.
     pub is_shipped: bool,
-    /// Required features of `cluster-host`, one bit each.
+    /// The `cluster-host` features that it requires, one bit each.
     pub features_needed: u32,
-    /// Required features of the processor, one bit each.
+    /// The processor features that it requires, one bit each.
     pub cpu_features: u64,
     /// Strategies and connectors of the plugin.
     pub exports: Vec<ExportId>,
 }
 
 impl PluginManifest {
-    /// Parses and checks the handshake at the exported symbol of a file.
+    /// Parses and checks the handshake found at a file's plugin symbol.
     pub(super) fn parse(symbol: &str, bytes: &[u8; HANDSHAKE_BYTES]) -> Result<Self, RejectReason> {
         let handshake = Handshake::parse(bytes).map_err(|error| match error {
             HandshakeError::Major { major } => RejectReason::OtherAbi {
@@ -65,7 +65,7 @@ impl PluginManifest {
         Self::new(&handshake)
     }
 
-    /// Checks the strings, the interface and the exports of a handshake.
+    /// Checks a handshake's strings, interface and exports.
     pub(crate) fn new(handshake: &Handshake) -> Result<Self, RejectReason> {
         if usize::try_from(handshake.handshake_bytes) != Ok(HANDSHAKE_BYTES) {
             let bytes = handshake.handshake_bytes;
@@ -111,17 +111,18 @@ impl PluginManifest {
     }
 }
 
-/// Reads a string that is padded with NUL bytes. Control characters are not allowed, because the string is
-/// shown on terminals.
+/// Reads a NUL-padded string. Control characters aren't allowed, because the string ends up on terminals.
 fn string(what: &str, padded: &[u8]) -> Result<String, RejectReason> {
     let end = padded.iter().position(|byte| *byte == 0).unwrap_or(padded.len());
     let (text, padding) = padded.split_at_checked(end).unwrap_or((padded, &[]));
-    let valid = str::from_utf8(text).ok().filter(|text| {
-        padding.iter().all(|byte| *byte == 0) && !text.is_empty() && !text.chars().any(char::is_control)
-    });
-    valid
-        .map(str::to_owned)
-        .ok_or_else(|| RejectReason::InvalidHandshake(format!("the {what} is not a valid string")))
+    let is_padded = padding.iter().all(|byte| *byte == 0);
+
+    match str::from_utf8(text) {
+        Ok(text) if is_padded && !text.is_empty() && !text.chars().any(char::is_control) => {
+            Ok(text.to_owned())
+        }
+        _ => Err(RejectReason::InvalidHandshake(format!("the {what} is not a valid string"))),
+    }
 }
 
 /// Parses a list such as `s:epmd c:erlang`.
@@ -132,7 +133,7 @@ fn exports(list: &str) -> Result<Vec<ExportId>, RejectReason> {
         let (kind, name) = match item.split_once(':') {
             Some(("s", name)) => (ExportKind::Strategy, name),
             Some(("c", name)) => (ExportKind::Connector, name),
-            // A kind of a later minor version of the ABI.
+            // A kind of export from a later minor version of the ABI.
             Some((kind, _)) if kind.len() == 1 => continue,
             _ => return invalid(format!("the export {item:?} is not s:NAME or c:NAME")),
         };
@@ -151,7 +152,8 @@ fn exports(list: &str) -> Result<Vec<ExportId>, RejectReason> {
     Ok(exports)
 }
 
-/// Whether the name matches `[a-z0-9][a-z0-9_-]*`. Such names are neither paths nor command line options.
+/// Whether the name matches `[a-z0-9][a-z0-9_-]*`, so that it can't be mistaken for a path or a command-line
+/// option.
 fn is_export_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'_' | b'-'))

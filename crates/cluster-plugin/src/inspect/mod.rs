@@ -1,4 +1,8 @@
 //! Checks a plugin file without running any of its code.
+//!
+//! A file is trusted in one of two ways. [`inspect`] relies on permissions: only root and the daemon's user
+//! may be able to change the file, or any directory above it. [`inspect_content`] ignores permissions and
+//! hashes a sealed copy instead, so that the caller can compare it with a pin.
 
 mod content_hash;
 mod elf;
@@ -50,15 +54,15 @@ pub(crate) const READ_FLAGS: OFlags =
 pub struct InspectedPlugin {
     /// Path of the file.
     pub path: PathBuf,
-    /// Name, version and contents of the plugin.
+    /// The plugin's name, version and exports.
     pub manifest: PluginManifest,
     /// Newest version of glibc that the plugin needs.
     pub glibc_needed: Option<GlibcVersion>,
     /// Shared libraries that the plugin needs, such as `libc.so.6`.
     pub libraries: Vec<String>,
-    /// Hash of the content, if it was computed. Then no other content is loaded.
+    /// The content's hash, if it was computed. In that case, no other content will be loaded.
     pub content: Option<ContentHash>,
-    /// Reason why the file may be loaded.
+    /// Why the file may be loaded.
     pub trust: TrustLevel,
     /// The exported symbol that makes the file a plugin.
     pub(crate) symbol: String,
@@ -84,13 +88,13 @@ pub enum TrustLevel {
     /// Nothing is pinned, and only root and the daemon's user can write to the file.
     #[default]
     Unverified,
-    /// The content was installed with this program.
+    /// The file was installed with this program.
     Shipped,
-    /// The configuration has the hash of the content.
+    /// The configuration pins the file's hash.
     Pinned,
 }
 
-/// Identity of the code of a plugin. Two files with the same name and different code have different ones.
+/// Identifies a plugin's code, so that a replaced file can be told from the original.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CodeId {
     /// The code is linked into this program.
@@ -103,7 +107,7 @@ pub enum CodeId {
     Missing,
 }
 
-/// Identity of a file and of its last change. A new content changes it, in practice.
+/// Identifies a file and its last modification. In practice, it changes whenever the content does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FileId {
     device: u64,
@@ -113,7 +117,7 @@ pub struct FileId {
     modified_ns: i64,
 }
 
-/// Checks a file.
+/// Checks a file's permissions and content.
 ///
 /// # Examples
 ///
@@ -149,7 +153,7 @@ pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedP
     })
 }
 
-/// Checks and hashes the content of a file, whatever its owner and its mode are. It follows symbolic links.
+/// Checks and hashes a file's content, regardless of its owner and mode. Follows symbolic links.
 ///
 /// # Errors
 /// As [`inspect`].
@@ -166,8 +170,8 @@ pub(crate) fn open_file(path: &Path) -> Result<(File, InspectedPlugin), Rejected
     })
 }
 
-/// Checks a copy of a file that no process can change, and returns the copy. Another user may have written the file,
-/// so the caller must compare the hash.
+/// Makes a copy that no process can change, and checks that. Another user may have written the file, so the
+/// caller must compare the hash.
 pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectedPlugin> {
     let copy = || {
         // Opening a device or a FIFO can have effects.
@@ -179,7 +183,7 @@ pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), R
     copy().map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })
 }
 
-/// Adds the hash to [`inspect_copy`]. The position of the returned copy is its beginning.
+/// Like [`inspect_copy`], but adds the hash. The returned copy is rewound.
 fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
     let (copy, mut plugin) = inspect_copy(file, path)?;
     plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
@@ -232,16 +236,19 @@ impl ProtectedDirectory {
     }
 }
 
-/// Copies an open file, so that no process can change it, and checks the copy. The result has the identity that
-/// the file had afterwards.
+/// Copies an open file so that no process can change it, and checks the copy.
 pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
     let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
-    // The file can have grown since it was opened.
+
+    // The file may have grown since it was opened.
     let bytes = copy.metadata().map_err(RejectReason::Unreadable)?.len();
     if bytes > PLUGIN_BYTES_MAX {
         return Err(RejectReason::TooLarge { bytes });
     }
+
     let mut plugin = inspect_open_file(&copy, path)?;
+
+    // Take the identity after copying, so that a write during the copy shows up as a change.
     plugin.file_id = FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?);
     Ok((copy, plugin))
 }
@@ -263,7 +270,7 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
     })
 }
 
-/// Reads both formats on each system, so that the error for a plugin of another system names its target.
+/// Reads both formats on every system, so that the error for another system's plugin can name its target.
 fn parse_library<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginManifest), RejectReason> {
     let library = if macho::is_macho(data) { macho::read(data) } else { elf::read(data) }?;
     let manifest = PluginManifest::parse(&library.symbol, &library.handshake)?;
@@ -292,7 +299,7 @@ fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>)
     Ok(())
 }
 
-/// Adds the target of a symbolic link, because the fix is to copy it.
+/// Adds a symbolic link's target to the reason, because the fix is to copy that file.
 fn with_target(reason: RejectReason, path: &Path) -> RejectReason {
     match reason {
         RejectReason::Symlink { .. } => RejectReason::Symlink { target: path.canonicalize().ok() },

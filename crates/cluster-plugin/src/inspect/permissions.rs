@@ -20,10 +20,10 @@ const WRITABLE: u32 = 0o022;
 const GROUP_WRITABLE: u32 = 0o020;
 const STICKY: u32 = 0o1000;
 const PERMISSIONS: u32 = 0o7777;
-/// User ID that the kernel shows for users outside of the user namespace.
+/// The user ID that the kernel shows for users outside the user namespace.
 const OVERFLOW_UID: u32 = 65534;
 
-/// Checks the type and the size of a plugin file.
+/// Checks a plugin file's type and size.
 pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {}
@@ -42,7 +42,7 @@ pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
     }
 }
 
-/// Also checks its owner and its permissions.
+/// Checks a plugin file's type, size, owner and permissions.
 pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     check_type(stat)?;
     let euid = geteuid().as_raw();
@@ -56,8 +56,8 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     Ok(())
 }
 
-/// Checks a directory and all directories above. Returns the path without symbolic links: only root and the
-/// daemon's user can make it lead to another place.
+/// Checks a directory and all its ancestors. Returns its path without symbolic links, which only root and the
+/// daemon's user can redirect.
 pub(super) fn check_directory(directory: &Path) -> Result<PathBuf, RejectReason> {
     let resolved = directory.canonicalize().map_err(RejectReason::Unreadable)?;
     let euid = geteuid().as_raw();
@@ -69,10 +69,12 @@ pub(super) fn check_directory(directory: &Path) -> Result<PathBuf, RejectReason>
 }
 
 fn check_ancestor(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Result<(), RejectReason> {
-    let (uid, mode) = (metadata.uid(), metadata.mode());
+    let uid = metadata.uid();
+    let mode = metadata.mode();
     if uid != 0 && uid != euid && !(uid == OVERFLOW_UID && is_root_outside_namespace()) {
         return Err(RejectReason::DirectoryOfOtherOwner { directory: directory.to_owned(), uid, euid });
     }
+
     let is_trusted_group =
         || Some(metadata.gid()) == platform::ADMIN_GROUP || is_private_group(metadata, euid);
     // In a sticky directory, users cannot remove or rename the files of other users.
@@ -88,9 +90,9 @@ fn check_ancestor(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Resul
 
 /// Whether the daemon's user is the only member of the group.
 ///
-/// Several distributions create a group with the same ID for each user, and set the umask 002. Everything in
-/// a home directory is then group-writable. The IDs are compared outside of the user namespace, because
-/// inside each user can be root.
+/// Several distributions give each user a group with the same ID and a umask of 002, which makes everything
+/// in a home directory group-writable. The IDs are compared outside the user namespace, because anyone can be
+/// root inside one.
 fn is_private_group(metadata: &fs::Metadata, euid: u32) -> bool {
     let outside = |map: &str, id: u32| fs::read_to_string(map).ok().and_then(|map| id_outside(&map, id));
     metadata.uid() == euid
@@ -98,7 +100,7 @@ fn is_private_group(metadata: &fs::Metadata, euid: u32) -> bool {
             .is_some_and(|uid| uid != 0 && outside("/proc/self/gid_map", metadata.gid()) == Some(uid))
 }
 
-/// Whether the root user of the machine has no ID in this user namespace. Its directories then belong to
+/// Whether the machine's root user has no ID in this user namespace. Its directories then appear to belong to
 /// [`OVERFLOW_UID`].
 fn is_root_outside_namespace() -> bool {
     static IS_OUTSIDE: OnceLock<bool> = OnceLock::new();
@@ -111,8 +113,8 @@ fn is_root_outside_namespace() -> bool {
     })
 }
 
-/// Translates the ID of a user or group to its ID outside of the user namespace. Each line of `map` has the
-/// first ID inside, the first ID outside, and the number of IDs.
+/// Translates a user or group ID to its value outside the user namespace. Each line of `map` has the first ID
+/// inside, the first ID outside, and the number of IDs.
 fn id_outside(map: &str, id: u32) -> Option<u64> {
     map.lines().find_map(|line| {
         let mut numbers = line.split_whitespace().map(str::parse::<u64>);

@@ -1,4 +1,4 @@
-//! The functions of macOS. `linux` describes each item.
+//! macOS-specific code. The `linux` module documents each item.
 
 use std::{fs::File, io, os::unix::net::UnixStream, path::PathBuf, sync::Once, thread, time::Duration};
 
@@ -15,13 +15,13 @@ pub(crate) const HAS_SANDBOX: bool = false;
 pub(crate) const LOADS_DESCRIPTORS: bool = false;
 pub(crate) const DESCRIPTORS: &str = "/dev/fd";
 pub(crate) const RTLD_NODELETE: i32 = 0x80;
-/// The group `admin`. It can write to `/Applications` and to the directories of Homebrew, such as
+/// The `admin` group, which can write to `/Applications` and to Homebrew's directories, such as
 /// `/usr/local/lib`.
 pub(crate) const ADMIN_GROUP: Option<u32> = Some(80);
 pub(crate) const SEALED_COPY_PLACE: &str = "a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory with free space";
 
-/// Longest time for which a plugin process outlives a killed daemon.
+/// How long a plugin process can outlive a killed daemon.
 const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[allow(clippy::useless_conversion, reason = "the mode has 16 bits on macOS, and 32 on Linux")]
@@ -34,12 +34,12 @@ pub(crate) fn sealed_copy(file: &File, bytes_max: u64) -> io::Result<File> {
     File::open(PrivateCopy::new(file, bytes_max)?.path())
 }
 
-/// A file that is opened through `/dev/fd` shares its position with the original, so this makes a copy.
+/// Opening a file through `/dev/fd` would share its position with the original, so this makes a copy.
 pub(crate) fn reopen(file: &File) -> io::Result<File> {
     sealed_copy(file, u64::MAX)
 }
 
-/// `poll` cannot wait for the end of a socket without also returning for data, so this checks repeatedly.
+/// `poll` can't wait for a socket to close without also waking up for data, so this checks periodically.
 pub(crate) fn wait_until_closed(socket: &UnixStream) {
     let closed = PollFlags::HUP | PollFlags::ERR;
     loop {
@@ -56,7 +56,7 @@ pub(crate) fn limit_silence(socket: &Socket, _limit: Duration, keepalives: u32) 
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(keepalives))
 }
 
-/// Restricts nothing. The options that would need it are errors of the configuration.
+/// Restricts nothing. Options that would need a sandbox are rejected as configuration errors.
 pub(crate) fn confine(_read: &[PathBuf], _write: &[PathBuf], _plugin: Option<&File>) -> io::Result<()> {
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The main function of a plugin process. It runs at most one instance of one plugin.
+//! The main function of a plugin process, which runs at most one instance of one plugin.
 
 use std::{
     fs::File,
@@ -39,7 +39,7 @@ use crate::{
     platform,
 };
 
-/// Stack of the thread that waits for the end of `cluster-host`.
+/// The stack size for the thread that waits for the daemon to exit.
 const WATCHER_STACK_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 16 * 1024;
 
@@ -64,14 +64,19 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
     let mut socket = inherited_fds::take_socket()?;
     let mut frames = FrameReader::new(TO_PLUGIN_BYTES_MAX);
     let (init, file) = receive_init(&socket, &mut frames)?;
-    // All processes of a plugin get the same open file, which has only one position. The received descriptor
-    // is closed here, so no command of the plugin inherits it.
+
+    // All of a plugin's processes receive the same open file, and would share its position. Reopening also
+    // closes the received descriptor, so that commands run by the plugin don't inherit it.
     let file = file.map(|file| platform::reopen(&file)).transpose()?;
+
+    // The order matters: the sandbox only covers threads that start after it, and loading runs the plugin's
+    // code.
     sandbox::enter(&init, file.as_ref())?;
     let watched = socket.try_clone()?;
     thread::Builder::new().stack_size(WATCHER_STACK_BYTES).spawn(move || exit_with_host(&watched))?;
     let host = Arc::new(HostProxy::new(socket.try_clone()?));
     let mut process = PluginProcess { plugin: load(&init.plugin, file, builtins), host, instance: None };
+
     loop {
         while let Some(message) = frames.next_message().map_err(io::Error::other)? {
             process.handle(&message);
@@ -87,7 +92,7 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
     }
 }
 
-/// Receives the first message, and the file that is attached to it.
+/// Receives the first message, and the file attached to it.
 fn receive_init(socket: &UnixStream, frames: &mut FrameReader) -> io::Result<(Init, Option<File>)> {
     let mut file = None;
     loop {
@@ -97,6 +102,7 @@ fn receive_init(socket: &UnixStream, frames: &mut FrameReader) -> io::Result<(In
                 other => Err(io::Error::other(format!("bug: the first message is {other:?}"))),
             };
         }
+
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         let mut buffer = [0; READ_BYTES];
@@ -107,6 +113,7 @@ fn receive_init(socket: &UnixStream, frames: &mut FrameReader) -> io::Result<(In
                 file = descriptors.map(File::from).last().or(file);
             }
         }
+
         if received.bytes == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -114,6 +121,7 @@ fn receive_init(socket: &UnixStream, frames: &mut FrameReader) -> io::Result<(In
     }
 }
 
+/// Loads the plugin that the first message names.
 fn load(
     plugin: &PluginId,
     file: Option<File>,
@@ -137,14 +145,14 @@ fn load(
     }
 }
 
-/// Ends this process when `cluster-host` closes the socket or ends. This has a thread of its own, because the
-/// main thread can be blocked by the plugin.
+/// Kills this process when the daemon closes the socket or exits. This needs its own thread, because the
+/// plugin can block the main one.
 fn exit_with_host(socket: &UnixStream) {
     platform::wait_until_closed(socket);
     exit();
 }
 
-/// Kills this process and all processes that the plugin started. A normal exit would run code of the plugin.
+/// Kills this process and everything that the plugin started. A normal exit would run the plugin's code.
 fn exit() -> ! {
     let group = rustix::process::getpgrp();
     // This process leads its own group, unless a user started it by hand.
@@ -157,7 +165,7 @@ fn exit() -> ! {
 }
 
 struct PluginProcess {
-    /// The plugin, or why it cannot be loaded, which is the response to each request.
+    /// The plugin, or the error from loading it, which then answers every request.
     plugin: Result<LoadedPlugin, PluginError>,
     host: Arc<HostProxy>,
     instance: Option<RunningInstance>,
@@ -192,6 +200,8 @@ impl PluginProcess {
                     (Some(instance), Some(operation)) => instance.submit(op, &operation, within).is_ok(),
                     _ => false,
                 };
+
+                // The daemon was already told that the operation was submitted, so it's waiting for a result.
                 if !is_accepted {
                     let reason = ReasonBytes { message: b"the connector is not running", help: b"" };
                     self.host.call(Call::Completed { op, outcome: OutcomeCode::UNREACHABLE, reason });

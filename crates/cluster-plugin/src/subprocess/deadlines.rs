@@ -1,24 +1,24 @@
-//! Deadlines of a plugin process.
+//! The deadlines that a plugin process must meet.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time for the process to load the plugin and to start the instance.
+/// How long the process gets to load the plugin and start the instance.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(30);
 
 /// A deadline that a plugin process missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Missed {
-    /// The instance did not end after a stop.
+    /// The instance didn't exit after being told to stop.
     Stop,
     /// The instance did not start.
     Start,
-    /// The process sent no keep-alive, or did not read its messages.
+    /// The process sent no keep-alive, or stopped reading its messages.
     KeepAlive,
 }
 
-/// The deadlines that apply now. `None` stands for a deadline that does not apply.
+/// The current deadlines. `None` means that one doesn't apply right now.
 #[derive(Debug)]
 pub(super) struct Deadlines {
     hang_after: Duration,
@@ -37,7 +37,7 @@ impl Deadlines {
         Self { hang_after, stop: None, start: now.checked_add(START_WITHIN), keep_alive: None, read: None }
     }
 
-    /// Returns the longest time without a keep-alive.
+    /// Returns how long the process may go without a keep-alive.
     pub(super) fn hang_after(&self) -> Duration {
         self.hang_after
     }
@@ -51,19 +51,19 @@ impl Deadlines {
         self.keep_alive = now.checked_add(self.hang_after);
     }
 
-    /// The process has read a part of its messages.
+    /// Records that the process has read some of its messages.
     pub(super) fn on_read(&mut self) {
         self.read = None;
     }
 
-    /// The socket is full, because the process does not read its messages.
+    /// Records that the socket is full, because the process isn't reading.
     pub(super) fn on_blocked(&mut self, now: Instant) {
         if self.read.is_none() {
             self.read = now.checked_add(self.hang_after);
         }
     }
 
-    /// The instance was requested to stop within this time. Only the first request counts.
+    /// Records a request to stop within this time. Only the first request counts.
     pub(super) fn on_stop(&mut self, now: Instant, within: Duration) {
         if self.stop.is_none() {
             self.stop = now.checked_add(within);
@@ -81,8 +81,10 @@ impl Deadlines {
         self.all().into_iter().find(|(_, deadline)| is_over(*deadline)).map(|(missed, _)| missed)
     }
 
-    /// Returns all deadlines. If several are over, the first one is reported.
+    /// Returns all deadlines, in the order in which misses are reported.
     fn all(&self) -> [(Missed, Option<Instant>); 4] {
+        // The process can't read while it's still loading the plugin, and the start deadline covers that
+        // time.
         let read = if self.start.is_none() { self.read } else { None };
         [
             (Missed::Stop, self.stop),

@@ -1,7 +1,8 @@
-//! Files that a plugin process may read because its configuration names them.
+//! Tracks the files that a plugin process may read because its configuration names them.
 //!
-//! A rule of Landlock belongs to a file, not to its path, and cannot be added later. So the process needs a restart
-//! when such a file is replaced, or appears. Allowing the directory instead would expose its other files.
+//! A Landlock rule belongs to a file rather than its path, and can't be added later. So the process has to
+//! restart when such a file appears or is replaced. Allowing the whole directory would avoid that, but expose
+//! everything else in it.
 
 use std::{
     collections::BTreeSet,
@@ -18,21 +19,21 @@ use serde_json::Value;
 use super::hidden_paths::subtract;
 use crate::{isolation::ProcessConfig, platform};
 
-/// Time between two checks of the files. Unlike a watch, this also works in network file systems.
+/// How often the files are polled. Unlike a watch, polling also works on network file systems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Limit of the paths that are checked repeatedly.
+/// How many paths are polled.
 const WATCHED_MAX: usize = 256;
 /// Files that the system replaces. If a secret is below `/etc`, each file there has a rule of its own.
 const RESOLVER_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf"];
-/// Text of `EACCES`. The kernel reports a refusal of Landlock in no other way, and plugins pass only text on.
+/// The text of `EACCES`. Landlock denials look like any other, and plugins only pass on text.
 const DENIED: &str = "permission denied";
 
-/// The paths of one plugin process, as they were at its start.
+/// One plugin process's paths, as they were when it started.
 #[derive(Debug, Clone)]
 pub(super) struct Files {
-    /// Strings of the configuration that can be paths, and what each one was.
+    /// Strings in the configuration that could be paths, and what each pointed to.
     named: Arc<[(PathBuf, Option<Identity>)]>,
-    /// The same for the options `read` and `write`.
+    /// The same for the `read` and `write` options.
     read: Arc<[(PathBuf, Option<Identity>)]>,
     write: Arc<[(PathBuf, Option<Identity>)]>,
     /// Paths that the process may read even if its configuration does not name them.
@@ -47,7 +48,7 @@ struct Identity {
 }
 
 impl Files {
-    /// Looks at the paths in a config and in an environment. Relative ones start at the working directory.
+    /// Examines the paths in a config and an environment. Relative ones start at the working directory.
     pub(super) fn new<'a>(
         config: &'a Value,
         variables: impl Iterator<Item = &'a str>,
@@ -55,22 +56,30 @@ impl Files {
         hidden: &[PathBuf],
     ) -> Self {
         let look = |path: &Path| (path.to_owned(), identity(path));
-        let of_config = strings(config).into_iter().map(|text| (look(text.as_ref()), can_be_path(text)));
-        let of_config =
-            of_config.filter(|((_, identity), can_be)| identity.is_some() || *can_be).map(|(path, _)| path);
-        let of_variables = variables.map(|text| look(text.as_ref())).filter(|(_, it)| is_file(*it));
-        let mut named: Vec<_> = of_config.chain(of_variables).collect();
+
+        // A file that the config names may only appear later, so remember its path even if it's missing.
+        let mut named = Vec::new();
+        for text in strings(config) {
+            let (path, identity) = look(text.as_ref());
+            if identity.is_some() || can_be_path(text) {
+                named.push((path, identity));
+            }
+        }
+        named.extend(variables.map(|text| look(text.as_ref())).filter(|(_, it)| is_file(*it)));
         if hidden.iter().any(|path| path.exists()) {
             named.extend(RESOLVER_FILES.map(|path| look(path.as_ref())));
         }
+
         let granted =
             subtract([&*process.read, &process.write, &platform::system_paths()].concat(), hidden).into();
+
+        // Only the first `WATCHED_MAX` are polled, so put the existing files first.
         named.sort_by_key(|(_, identity)| identity.is_none());
         let all = |paths: &[PathBuf]| paths.iter().map(|path| look(path)).collect();
         Self { named: named.into(), read: all(&process.read), write: all(&process.write), granted }
     }
 
-    /// Returns the paths that the process may read. A directory in the configuration is not one of them.
+    /// Returns the paths that the process may read. Naming a directory in the config doesn't grant it.
     pub(super) fn readable(&self) -> Vec<PathBuf> {
         let files = self.named.iter().filter(|(_, identity)| is_file(*identity));
         files.chain(&*self.read).map(|(path, _)| path.clone()).collect()
@@ -81,7 +90,7 @@ impl Files {
         [&*self.readable(), &self.granted].concat()
     }
 
-    /// Waits until the process has lost its access to a path, and returns the path.
+    /// Waits until the process loses access to a path, and returns that path.
     pub(super) async fn replacement(self) -> PathBuf {
         while platform::has_sandbox()
             && !(self.named.is_empty() && self.read.is_empty() && self.write.is_empty())
@@ -96,30 +105,39 @@ impl Files {
         std::future::pending().await
     }
 
-    /// Returns a path that is now another file. A missing file needs no new rule, nor does one in an allowed directory.
+    /// Returns a path that now leads to a different file. A missing file needs no new rule, and neither does
+    /// one in an allowed directory.
     pub(super) fn replaced(&self) -> Option<PathBuf> {
         let is_new = |(path, before): &(PathBuf, _)| identity(path).filter(|now| Some(*now) != *before);
-        let named = self.named.iter().take(WATCHED_MAX).filter(|entry| is_file(is_new(entry)));
         let directories = || Vec::from_iter(self.granted.iter().filter(|path| path.is_dir()).cloned());
-        let named = named.filter(|(path, _)| !is_within(path, &directories()));
+
+        let watched = self.named.iter().take(WATCHED_MAX);
+        let named = watched.filter(|entry| is_file(is_new(entry)) && !is_within(&entry.0, &directories()));
         let listed = self.read.iter().chain(&*self.write).filter(|entry| is_new(entry).is_some());
         named.chain(listed).map(|(path, _)| path.clone()).next()
     }
 
-    /// Adds the probable path and the option to a problem that the sandbox can have caused.
+    /// Adds the likely path, and the option that would allow it, to a problem that the sandbox may have
+    /// caused.
     pub(super) fn explain(&self, reason: Reason) -> Reason {
+        // The best clue is a path in the message itself.
         let in_message = reason.message().split([' ', '"', '\'', '`', '(', ')']);
         let in_message = in_message.map(|word| Path::new(word.trim_end_matches([':', ',', ';'])));
         let in_message: Vec<_> = in_message.filter(|path| path.exists() || is_in_directory(path)).collect();
-        // The process may read each named file, but no named directory.
+
+        // Failing that, suspect the directories in the config, since only named files are granted.
         let in_config = self.named.iter().filter(|(_, it)| it.is_some_and(|it| !it.is_file));
         let in_config =
             in_config.map(|(path, _)| path.as_path()).filter(|path| !is_within(path, &self.allowed()));
         let candidates = if in_message.is_empty() { in_config.collect() } else { in_message };
-        // If the daemon cannot open a path either, its own permissions are the cause.
+
+        // If the daemon can't open the path either, its permissions are to blame and not the sandbox.
         if candidates.iter().any(|path| path.exists() && File::open(path).is_err()) {
             return reason;
         }
+
+        // If the process may read all of them, it must have tried to write. Creating a file needs its
+        // directory.
         let readable = self.allowed();
         let writable: Vec<_> = self.write.iter().map(|(path, _)| path.clone()).collect();
         let unwritable = || candidates.iter().copied().filter(|path| !is_within(path, &writable));
@@ -132,6 +150,7 @@ impl Files {
         let paths: BTreeSet<_> =
             paths.iter().map(|path| format!("{:?}", path.display().to_string())).collect();
         let paths = Vec::from_iter(paths).join(", ");
+
         if paths.is_empty() {
             let help = "the plugin does not name a path; if it is refused a file, add that to \
                         isolation = { process = { read = […] } }, or to `write`";
@@ -139,6 +158,7 @@ impl Files {
                 .map_message(|message| format!("{message}; the plugin runs in a sandbox"))
                 .with_help(help);
         }
+
         let more = if option == "read" { "; use `write` if the plugin also writes there" } else { "" };
         let help = format!(
             "set isolation = {{ process = {{ {option} = [{paths}] }} }}, for a strategy in `opts`{more}"
@@ -150,7 +170,7 @@ impl Files {
     }
 }
 
-/// Whether a problem can be a refusal of the sandbox.
+/// Whether a problem could be the sandbox denying access.
 pub(super) fn is_denial(message: &[u8]) -> bool {
     message.windows(DENIED.len()).any(|part| part.eq_ignore_ascii_case(DENIED.as_bytes()))
         && platform::has_sandbox()
@@ -165,7 +185,7 @@ fn is_file(identity: Option<Identity>) -> bool {
     identity.is_some_and(|identity| identity.is_file)
 }
 
-/// Whether a string can be the path of a file that appears later. This only saves checks.
+/// Whether a string could be the path of a file that appears later. This only serves to save polls.
 fn can_be_path(text: &str) -> bool {
     !text.is_empty() && !text.contains("://") && !text.contains(['\n', '@'])
 }
@@ -174,6 +194,7 @@ fn is_in_directory(path: &Path) -> bool {
     path.parent().is_some_and(Path::is_dir)
 }
 
+/// Whether a path, or its nearest existing ancestor, is below one of `allowed`.
 fn is_within(path: &Path, allowed: &[PathBuf]) -> bool {
     let Some(path) = path.ancestors().find_map(|path| path.canonicalize().ok()) else { return false };
     allowed.iter().filter_map(|root| root.canonicalize().ok()).any(|root| path.starts_with(root))

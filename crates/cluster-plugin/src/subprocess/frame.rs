@@ -1,20 +1,20 @@
-//! Frames: the length of a message in four bytes (little-endian), then the message in the format of
-//! `postcard`.
+//! Frames the messages on the socket: a four-byte little-endian length, followed by the message in `postcard`
+//! format.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Limit of a message to `cluster-host`.
+/// The largest message to the daemon.
 pub(super) const TO_HOST_BYTES_MAX: usize = 1024 * 1024;
-/// Limit of a message to a plugin process, which can have a large config.
+/// The largest message to a plugin process, which may include a large config.
 pub(super) const TO_PLUGIN_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Free bytes in the buffer of a [`FrameReader`].
+/// How much free space a [`FrameReader`] offers for each read.
 const READ_BYTES: usize = 16 * 1024;
-/// Capacity that an empty buffer keeps.
+/// How much capacity an empty buffer keeps.
 const IDLE_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes that are not a message. The plugin wrote to a descriptor that does not belong to it.
+/// Bytes that aren't a message, which means that the plugin wrote to a descriptor it doesn't own.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FrameError {
     #[error("a message of {bytes} bytes, the limit is {bytes_max}")]
@@ -29,7 +29,7 @@ pub(super) enum FrameError {
 #[derive(Debug)]
 pub(super) struct FrameReader {
     buffer: Vec<u8>,
-    /// Start of the first message that was not returned yet.
+    /// Where the next unread message starts.
     start: usize,
     message_bytes_max: usize,
 }
@@ -39,8 +39,8 @@ impl FrameReader {
         Self { buffer: Vec::new(), start: 0, message_bytes_max }
     }
 
-    /// Returns the buffer to which received bytes must be appended. It grows with the received bytes, not
-    /// with the announced length.
+    /// Returns the buffer to append received bytes to. It grows with what actually arrives, not with the
+    /// announced length.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         self.buffer.drain(..self.start);
         self.start = 0;

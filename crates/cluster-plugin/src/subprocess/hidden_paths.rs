@@ -1,11 +1,15 @@
-//! Takes files out of the directories that a plugin process may read. Landlock has only rules that allow.
+//! Carves hidden files out of the directories that a plugin process may read. Landlock only has allow rules,
+//! so this has to list everything else.
 
 use std::{fs, path::PathBuf};
 
-/// Replaces each directory above a `hidden` path with its other entries. A path that is named itself stays.
+/// Replaces each directory above a `hidden` path with its other entries. A hidden path that's listed
+/// explicitly stays.
 pub(super) fn subtract(paths: Vec<PathBuf>, hidden: &[PathBuf]) -> Vec<PathBuf> {
     let hidden = Vec::from_iter(hidden.iter().filter_map(|path| path.canonicalize().ok()));
-    let (mut waiting, mut allowed) = (paths, Vec::new());
+    let mut waiting = paths;
+    let mut allowed = Vec::new();
+
     while let Some(path) = waiting.pop() {
         match path.canonicalize() {
             Ok(real) if hidden.iter().any(|it| it.starts_with(&real) && *it != real) => {

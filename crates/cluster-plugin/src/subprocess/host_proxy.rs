@@ -1,4 +1,4 @@
-//! Sends the calls of an instance to `cluster-host`. This runs in the plugin process.
+//! Forwards an instance's calls to the daemon. This runs in the plugin process.
 
 use std::{
     io::{self, Write as _},
@@ -20,16 +20,16 @@ use super::{
     message::ToHost,
 };
 
-/// Limit of a string. The rest of the string is cut off.
+/// Longer strings are cut off.
 const STRING_BYTES_MAX: usize = 64 * 1024;
-/// Limit of the bytes that wait for the end of a report.
+/// How much of a report is buffered before it's written.
 const BUFFERED_BYTES_MAX: usize = 32 * 1024;
 
-/// The socket to `cluster-host`, shared by all threads of the plugin.
+/// The socket to the daemon, shared by all of the plugin's threads.
 #[derive(Debug)]
 pub(super) struct HostProxy {
     writer: Mutex<Writer>,
-    /// Results of reports. The lock is held for a whole commit, because the results have no numbers.
+    /// The daemon's verdicts on reports. They aren't numbered, so the lock is held for a whole commit.
     commits: Mutex<mpsc::Receiver<Code>>,
     commit_results: mpsc::Sender<Code>,
     has_exited: AtomicBool,
@@ -64,9 +64,9 @@ impl HostProxy {
         self.send(&ToHost::Response { code, body: &body });
     }
 
-    /// Ends a commit that waits in [`RawHostCalls::call`].
+    /// Completes the commit that's waiting in [`RawHostCalls::call`].
     pub(super) fn on_committed(&self, result: Code) {
-        // The receiver is a field of `self`.
+        // This can't fail, because the receiver is a field of `self`.
         self.commit_results.send(result).unwrap_or_default();
     }
 
@@ -76,8 +76,8 @@ impl HostProxy {
         results.recv().unwrap_or(Code::STOPPING)
     }
 
-    /// Waits while the socket is full. Errors are ignored: if `cluster-host` has ended, another thread ends
-    /// this process.
+    /// Sends a message, blocking while the socket is full. Errors are ignored: if the daemon has exited,
+    /// another thread kills this process.
     fn send(&self, message: &ToHost<'_>) {
         lock(&self.writer).send(message).unwrap_or_default();
     }
@@ -86,6 +86,7 @@ impl HostProxy {
 impl RawHostCalls for HostProxy {
     fn call(&self, call: Call<'_>) -> Code {
         match call {
+            // The daemon kills a process that sends an oversized frame, so stop such calls here.
             Call::ReportChunk { records, .. } | Call::ConnectionsChunk { records }
                 if records.len() > CHUNK_BYTES_MAX =>
             {

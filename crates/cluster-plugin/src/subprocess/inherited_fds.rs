@@ -1,4 +1,4 @@
-//! Cleans up the file descriptors of a new plugin process.
+//! Cleans up a new plugin process's file descriptors.
 //!
 //! The process gets its socket as standard input, and a pipe as standard output and standard error. It can
 //! inherit other descriptors if a library in `cluster-host` opened them without `O_CLOEXEC`.
@@ -17,7 +17,7 @@ use rustix::{fs as file, io::fcntl_dupfd_cloexec, stdio};
 
 use crate::platform::DESCRIPTORS;
 
-/// The descriptor of the socket after [`take_socket`]. Plugins do not use it by accident.
+/// The socket's descriptor after [`take_socket`], where plugins won't use it by accident.
 const SOCKET: RawFd = 3;
 
 /// Closes all descriptors except standard input, output and error. Then moves the socket away from standard
@@ -28,15 +28,17 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
         let number = entry?.file_name().to_str().and_then(|name| name.parse::<RawFd>().ok());
         inherited.extend(number.filter(|number| *number >= SOCKET));
     }
+
     for number in inherited {
-        // The descriptor of the directory itself is in the list, and is already closed. For it, macOS returns
-        // an error.
+        // The list includes the directory's own descriptor, which is closed by now. macOS returns an error
+        // for that one.
         if fs::exists(format!("{DESCRIPTORS}/{number}")).unwrap_or(false) {
             // SAFETY: the descriptor is open, and no code of this process uses it, because the process has
             // only just started.
             drop(unsafe { OwnedFd::from_raw_fd(number) });
         }
     }
+
     let socket = fcntl_dupfd_cloexec(stdio::stdin(), SOCKET)?;
     let null = file::open("/dev/null", file::OFlags::RDWR | file::OFlags::CLOEXEC, file::Mode::empty())?;
     stdio::dup2_stdin(&null)?;

@@ -1,4 +1,4 @@
-//! A strategy or connector that runs in a process of its own.
+//! The daemon's handle to a strategy or connector that runs in a separate process.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,10 +16,10 @@ use super::{
 };
 use crate::handle::{Instance, InstanceHandle};
 
-/// Limit of the messages that wait for the session. The session ends a process that does not read them.
+/// How many messages may queue up for the session. It kills a process that doesn't read them.
 const MESSAGES_MAX: usize = 4096;
 
-/// The instance in a plugin process. When it is dropped, the process is killed.
+/// The instance in a plugin process. Dropping it kills the process.
 #[derive(Debug)]
 pub(super) struct ProcessInstance {
     messages: mpsc::Sender<ProcessMessage>,
@@ -34,7 +34,7 @@ impl ProcessInstance {
         Self { messages: sender, receiver, session: tokio::spawn(session.run(messages)) }
     }
 
-    /// Sends a message. If that is not possible, the process has ended, or the session is about to end it.
+    /// Sends a message. This only fails if the process has exited, or is about to be killed.
     fn send(&self, message: &ToPlugin<'_>) {
         drop(self.messages.try_send(ProcessMessage { frame: to_frame(message), stop_within: None }));
     }
@@ -57,6 +57,8 @@ impl Instance for ProcessInstance {
     fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
         let (kind, record) = operation.encode();
         let frame = to_frame(&ToPlugin::Submit { op, kind, deadline_ms: millis(within), record: &record });
+
+        // Register the operation first, because its result can arrive at any moment after it's sent.
         self.receiver.expect(op);
         self.messages.try_send(ProcessMessage { frame, stop_within: None }).map_err(|_full_or_closed| {
             self.receiver.forget(op);

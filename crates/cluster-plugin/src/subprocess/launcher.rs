@@ -1,4 +1,4 @@
-//! Starts the processes of one plugin.
+//! Starts the processes for one plugin.
 
 use std::{
     ffi::OsStr,
@@ -44,21 +44,21 @@ use crate::{
 
 const BACKTRACE: &str = "RUST_BACKTRACE";
 const MIB: u64 = 1024 * 1024;
-/// Keep-alives within `hang_after`.
+/// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
 
-/// A plugin that runs in processes of its own.
+/// A plugin that runs in separate processes.
 #[derive(Debug)]
 pub(crate) struct Launcher {
     program: PathBuf,
     plugin: PluginId,
-    /// Sealed copy of the checked file. All processes load the same code.
+    /// A sealed copy of the checked file, so that every process loads the same code.
     file: Option<Arc<File>>,
     user: Option<User>,
-    /// Config of the strategy or connector, whose files the processes may read.
+    /// The strategy's or connector's config. The processes may read the files that it names.
     config: Value,
     process: ProcessConfig,
-    /// Paths that no allowed directory includes.
+    /// Paths to carve out of every allowed directory.
     hidden: Vec<PathBuf>,
 }
 
@@ -80,12 +80,13 @@ impl Launcher {
         });
         let (plugin, file) = match source {
             Source::Builtin(builtin) => (PluginId::Builtin(builtin.manifest.name.clone()), None),
-            // The path is only shown, and messages cannot contain paths that are not UTF-8.
+            // The path is only for display, and messages can't carry paths that aren't UTF-8.
             Source::File(plugin) => (
                 PluginId::File(plugin.path.to_string_lossy().into_owned().into()),
                 Some(loader::open_shared(plugin)?),
             ),
         };
+
         add_named_variables(config, &mut process.pass_env);
         let config = config.clone();
         Ok(Self {
@@ -99,15 +100,16 @@ impl Launcher {
         })
     }
 
-    /// Prepares a process. Returns its command, and the socket to it, which already contains the first
-    /// message.
+    /// Prepares a process. Returns its command and its socket, which already holds the first message.
     ///
-    /// The command owns the other end of the socket. Drop the command after the start: only then the end of
-    /// the process closes the socket.
+    /// The command owns the other end of the socket, so drop it after spawning. Until then, the socket won't
+    /// close when the process exits.
     fn command(&self, label: &str, files: &Files) -> io::Result<(Command, UnixStream)> {
         let (ours, theirs) = UnixStream::pair()?;
         let environment = self.process.environment().variables();
         self.send_init(&ours, files)?;
+
+        // The process gets its own group, so that killing it also kills whatever it starts.
         let mut command = Command::new(&self.program);
         command
             .arg0(format!("cluster-host: {label}"))
@@ -142,13 +144,15 @@ impl Launcher {
             core_dumps: self.process.core_dumps,
             memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
         }));
+
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
         let file = self.file.as_ref().map(|file| [file.as_fd()]);
         if let Some(file) = &file {
             ancillary.push(SendAncillaryMessage::ScmRights(file));
         }
-        // There is no reader yet, so waiting for space in the socket would never end.
+
+        // Nobody is reading yet, so waiting for room in the socket would block forever.
         let sent = sendmsg(socket, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::DONTWAIT)?;
         if sent == frame.len() {
             Ok(())
@@ -168,8 +172,10 @@ impl Launcher {
         let (output, written) = io::pipe()?;
         command.stdout(Stdio::from(written.try_clone()?)).stderr(Stdio::from(written));
         let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
+
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixStream::from_std(socket)?;
+
         let receiver = Arc::new(CallDecoder::new(Arc::clone(&host)));
         let hang_after = self.process.hang_after.get();
         let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);

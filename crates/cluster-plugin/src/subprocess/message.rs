@@ -1,7 +1,7 @@
-//! Messages between `cluster-host` and a plugin process.
+//! The messages between the daemon and a plugin process.
 //!
-//! Both sides are the same program, so the messages have no version. Configs and the local node are JSON, as
-//! everywhere at the boundary of a plugin.
+//! Both sides are the same program, so the messages aren't versioned. Configs and the local node are JSON, as
+//! everywhere else at the plugin boundary.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -16,7 +16,7 @@ use serde_json::Value;
 /// A message to `cluster-host`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ToHost<'a> {
-    /// A call of the instance.
+    /// A call from the instance.
     #[serde(borrow)]
     Call(Call<'a>),
     /// The response to `Describe`, `Validate` or `Start`.
@@ -26,15 +26,15 @@ pub(super) enum ToHost<'a> {
 /// A message to a plugin process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ToPlugin<'a> {
-    /// Always the first message. The file of the plugin is attached.
+    /// Always the first message. The plugin file is attached to it.
     Init(Init),
     /// Requests the descriptions of all strategies and connectors.
     Describe,
-    /// Requests the errors of a config. JSON of a [`ValidateRequest`].
+    /// Asks for a config's errors. Holds a [`ValidateRequest`] as JSON.
     Validate(&'a [u8]),
-    /// Starts the instance. JSON of a [`StartRequest`].
+    /// Starts the instance. Holds a [`StartRequest`] as JSON.
     Start(&'a [u8]),
-    /// The new state of the local node. JSON of a [`LocalNode`].
+    /// The local node has changed. Holds a [`LocalNode`] as JSON.
     Update(&'a [u8]),
     /// Stops the instance.
     Stop { reason: StopCode, deadline_ms: u64 },
@@ -46,15 +46,15 @@ pub(super) enum ToPlugin<'a> {
     Committed(Code),
 }
 
-/// The plugin of a process, and the limits of the process.
+/// Tells a process which plugin to load, and what its limits are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Init {
     pub(super) plugin: PluginId,
-    /// Files and directories that the process may read, in addition to those of the system.
+    /// Files and directories that the process may read, besides the system's.
     pub(super) read: Vec<PathBuf>,
     /// Files and directories that the process may read and write.
     pub(super) write: Vec<PathBuf>,
-    /// Paths that these directories, and those of the system, do not include.
+    /// Paths to carve out of all of those.
     pub(super) hidden: Vec<PathBuf>,
     pub(super) memory_bytes_max: u64,
     pub(super) core_dumps: bool,
@@ -76,7 +76,7 @@ pub(super) struct ValidateRequest {
     pub(super) local: LocalNode,
 }
 
-/// [`InstanceArgs`] that can be serialized, and the interval of the keep-alives.
+/// A serializable form of [`InstanceArgs`], plus the keep-alive interval.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StartRequest {
     kind: ExportKind,

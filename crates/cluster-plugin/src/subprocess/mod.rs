@@ -1,5 +1,4 @@
-//! Runs plugins in processes of their own, so that a crash, a hang or a leak of a plugin does not affect
-//! `cluster-host`.
+//! Runs plugins in separate processes, so that a crash, hang or leak in a plugin can't affect the daemon.
 //!
 //! ```text
 //! cluster-host                                            plugin process: the same program, started again
@@ -7,11 +6,11 @@
 //!                        log ◀───── pipe ────────── stdout, stderr
 //! ```
 //!
-//! The program is started with a hidden argument, a clean environment and one end of a socket pair. The first
-//! message has the open plugin file attached. The process drops its rights, and only then loads the plugin,
-//! with the same loader as `cluster-host`. From then on, each call between plugin and host is one message
-//! (`message.rs`), so plugins and the controller notice no difference. Each instance has a process of its
-//! own. So has each request without an instance, such as the validation of a config.
+//! The program is started again with a hidden argument, a clean environment and one end of a socket pair. The
+//! first message carries the open plugin file. The process drops its privileges, and only then loads the
+//! plugin, using the same loader as the daemon. From there on, every call between plugin and host is one
+//! message (see `message.rs`), so neither the plugin nor the controller notices a difference. Each instance
+//! gets its own process, and so does each standalone request, such as validating a config.
 //!
 //! **This isolates faults and is not a security boundary**: see `docs/plugins/isolation.md`.
 
@@ -46,11 +45,11 @@ pub(crate) use self::launcher::Launcher;
 /// The first argument of a plugin process.
 const ARGUMENT: &str = "__plugin-process";
 
-/// Runs a plugin until `cluster-host` stops it, if this process was started as a plugin process. Returns
-/// `None` otherwise.
+/// If this process was started as a plugin process, runs the plugin until the daemon stops it. Otherwise,
+/// returns `None`.
 ///
-/// Call this function at the beginning of `main`, before any thread is started and any file is opened.
-/// `builtins` are the plugins that are linked into this program.
+/// Call this at the start of `main`, before starting any thread or opening any file. `builtins` are the
+/// plugins linked into this program.
 ///
 /// # Examples
 ///

@@ -1,4 +1,4 @@
-//! Sends one request to a new plugin process, waits for the response, and ends the process.
+//! Sends one request to a new plugin process, waits for the response, and kills the process.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -17,7 +17,7 @@ use super::{
     process_group::ProcessGroup,
 };
 
-/// Longest time without a message of the process.
+/// How long the process may stay silent.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 const READ_BYTES: usize = 16 * 1024;
 

@@ -1,12 +1,12 @@
-//! Splits the output of a plugin process into lines for the log, and limits their length and number.
+//! Splits a plugin process's output into log lines, and limits their length and rate.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Limit of a line. The rest of the line is cut off.
+/// Longer lines are cut off.
 const LINE_BYTES_MAX: usize = 1024;
-/// Limit of the lines within [`WINDOW`]. Other lines are only counted.
+/// How many lines are logged per [`WINDOW`]. The rest are only counted.
 const LINES_MAX: u32 = 50;
 const WINDOW: Duration = Duration::from_secs(10);
 
@@ -15,14 +15,14 @@ pub(super) struct OutputLines {
     /// The current line, up to its limit.
     line: Vec<u8>,
     window_start: Option<Instant>,
-    /// Lines that were logged and dropped in the current window.
+    /// How many lines were logged and dropped in the current window.
     logged: u32,
     dropped: u64,
     last: String,
 }
 
 impl OutputLines {
-    /// Calls `log` with each line that is complete.
+    /// Calls `log` with each complete line.
     pub(super) fn push(&mut self, output: &[u8], now: Instant, log: &mut dyn FnMut(&str)) {
         for byte in output {
             if *byte == b'\n' {
@@ -33,13 +33,13 @@ impl OutputLines {
         }
     }
 
-    /// Logs the last line if it has no end, and the number of dropped lines.
+    /// Logs any unfinished line, and how many lines were dropped.
     pub(super) fn finish(&mut self, now: Instant, log: &mut dyn FnMut(&str)) {
         self.end_line(now, log);
         self.log_dropped(log);
     }
 
-    /// Returns the last line, which is often the reason why a process ended.
+    /// Returns the last line, which often explains why a process exited.
     pub(super) fn last(&self) -> Option<&str> {
         Some(self.last.as_str()).filter(|last| !last.is_empty())
     }
@@ -51,9 +51,12 @@ impl OutputLines {
         if line.is_empty() {
             return;
         }
+
         if self.window_start.is_none_or(|start| now.saturating_duration_since(start) >= WINDOW) {
             self.log_dropped(log);
-            (self.window_start, self.logged, self.dropped) = (Some(now), 0, 0);
+            self.window_start = Some(now);
+            self.logged = 0;
+            self.dropped = 0;
         }
         if self.logged < LINES_MAX {
             self.logged = self.logged.saturating_add(1);
@@ -61,7 +64,9 @@ impl OutputLines {
         } else {
             self.dropped = self.dropped.saturating_add(1);
         }
-        // After the cause, Rust prints a backtrace with indented frames, or a note about it.
+
+        // Rust follows the cause of a crash with a backtrace, or a note about one. Neither is worth
+        // remembering.
         if !["note: ", "stack backtrace:", "skipping backtrace", "  "]
             .iter()
             .any(|start| line.starts_with(start))

@@ -1,10 +1,10 @@
-//! Process group of a plugin process.
+//! Kills a plugin process together with its children.
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-/// Kills a plugin process, and all processes that it started, when dropped.
+/// Kills a plugin process, and every process that it started, when dropped.
 ///
-/// Drop this before the plugin process is reaped. Afterwards its ID can belong to another process.
+/// Drop this before the plugin process is reaped, because its ID can be reused after that.
 #[derive(Debug)]
 pub(super) struct ProcessGroup(Option<Pid>);
 
@@ -18,7 +18,7 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // The only possible error is that all processes of the group have ended.
+            // This can only fail if every process in the group has already exited.
             kill_process_group(leader, Signal::KILL).unwrap_or_default();
         }
     }

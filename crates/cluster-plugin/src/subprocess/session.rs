@@ -1,4 +1,4 @@
-//! The connection of `cluster-host` with one plugin process, from its start to its end.
+//! The daemon's side of the connection to one plugin process, from its start to its exit.
 
 use std::{fmt, io, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
@@ -24,12 +24,13 @@ use super::{
     process_group::ProcessGroup,
 };
 
-/// Limit of the bytes that wait to be written. Above it, the session accepts no messages, and reads no
-/// messages that could need a response.
+/// How many bytes may wait to be written. Beyond that, the session takes no new messages, and stops reading
+/// ones that could need a response.
 const OUTGOING_BYTES_MAX: usize = 1024 * 1024;
-/// Reads before the process counts as hung. Each reads 16 KiB, and a socket holds about 208 KiB.
+/// How many reads to catch up on before declaring the process hung. Each takes 16 KiB, and a socket holds
+/// about 208 KiB.
 const LATE_READS_MAX: u32 = 64;
-/// Size of one read of the output, and the number of reads after the end of the process.
+/// How much output is read at a time, and how many reads follow the process's exit.
 const OUTPUT_READ_BYTES: usize = 4 * 1024;
 const LAST_OUTPUT_READS_MAX: u32 = 32;
 
@@ -37,7 +38,7 @@ const LAST_OUTPUT_READS_MAX: u32 = 32;
 #[derive(Debug)]
 pub(super) struct ProcessMessage {
     pub(super) frame: Vec<u8>,
-    /// Time until the end of the process. Set if the message stops the instance.
+    /// For a stop message, how long the process has to exit.
     pub(super) stop_within: Option<Duration>,
 }
 
@@ -50,7 +51,7 @@ pub(super) struct RunningProcess {
     socket: UnixStream,
     frames: FrameReader,
     dispatcher: Dispatcher,
-    /// The pipe of standard output and standard error, until it is closed.
+    /// The pipe for standard output and standard error, until it closes.
     output: Option<pipe::Receiver>,
     output_lines: OutputLines,
 }
@@ -58,17 +59,17 @@ pub(super) struct RunningProcess {
 /// Why a session ended.
 #[derive(Debug)]
 enum ExitCause {
-    /// The instance reported its end.
+    /// The instance reported its exit.
     Exited(ExitCode, Option<Reason>),
     /// The instance could not be started.
     NotStarted(PluginError),
-    /// The process closed the socket, usually because it ended.
+    /// The process closed the socket, usually because it died.
     Closed,
     /// The process sent something that is not a message.
     Frame(FrameError),
     /// The process missed a deadline.
     Missed(Missed),
-    /// `cluster-host` does not use the instance any more.
+    /// The daemon no longer needs the instance.
     Abandoned,
 }
 
@@ -96,7 +97,7 @@ impl RunningProcess {
         write_frame(message, &mut self.dispatcher.outgoing);
     }
 
-    /// Sends the messages, and passes the calls of the instance to the receiver. The last call is `Exited`.
+    /// Sends the messages, and passes the instance's calls to the receiver. The last call is always `Exited`.
     pub(super) async fn run(mut self, mut messages: mpsc::Receiver<ProcessMessage>) {
         let mut replacement = pin!(self.dispatcher.files.clone().replacement());
         let cause = loop {
@@ -110,9 +111,12 @@ impl RunningProcess {
         self.finish(cause).await;
     }
 
-    /// Waits for a message in either direction, output or a deadline, and handles it.
+    /// Waits for the next thing to happen, and handles it: a message in either direction, output, or a
+    /// deadline.
     async fn handle_next(&mut self, messages: &mut mpsc::Receiver<ProcessMessage>) -> Result<(), ExitCause> {
         self.write();
+
+        // Apply backpressure, so that a process that doesn't read can't make the daemon buffer without limit.
         let accepts_more = self.dispatcher.outgoing.len() < OUTGOING_BYTES_MAX;
         let interest = if self.dispatcher.outgoing.is_empty() {
             Interest::READABLE
@@ -121,6 +125,7 @@ impl RunningProcess {
         } else {
             Interest::WRITABLE
         };
+
         let deadline = self.dispatcher.deadlines.next();
         tokio::select! {
             ready = self.socket.ready(interest) => {
@@ -156,7 +161,7 @@ impl RunningProcess {
                     deadlines.on_blocked(Instant::now());
                     return;
                 }
-                // The process has ended. Its last messages are still in the socket.
+                // The process has exited, but its last messages may still be in the socket.
                 Err(_closed) => outgoing.clear(),
             }
         }
@@ -169,6 +174,7 @@ impl RunningProcess {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Ok(0) | Err(_) => return Err(ExitCause::Closed),
         }
+
         while let Some(message) = self.frames.next_message().map_err(ExitCause::Frame)? {
             self.dispatcher.dispatch(message)?;
         }
@@ -176,19 +182,20 @@ impl RunningProcess {
     }
 
     fn check_deadlines(&mut self) -> Result<(), ExitCause> {
-        // If `cluster-host` itself was blocked, the keep-alives are still in the socket.
+        // If it was the daemon that stalled, the keep-alives are still waiting in the socket.
         for _read in 0..LATE_READS_MAX {
             if !self.read()? {
                 break;
             }
         }
+
         match self.dispatcher.deadlines.missed(Instant::now()) {
             Some(missed) => Err(ExitCause::Missed(missed)),
             None => Ok(()),
         }
     }
 
-    /// Reads a part of the output of the process, and logs its complete lines.
+    /// Reads some of the process's output, and logs the complete lines.
     fn read_output(&mut self) {
         let Some(pipe) = &self.output else { return };
         let mut buffer = [0; OUTPUT_READ_BYTES];
@@ -203,16 +210,19 @@ impl RunningProcess {
         }
     }
 
-    /// Ends the process, and reports how the instance ended.
+    /// Kills the process, and reports how the instance exited.
     async fn finish(mut self, cause: ExitCause) {
-        // A process that is ending keeps its own exit status.
+        // A process that is already exiting keeps its own exit status.
         drop(self.group.take());
         let status = self.process.wait().await;
+
+        // Its last words often say why it died.
         for _read in 0..LAST_OUTPUT_READS_MAX {
             self.read_output();
         }
         let dispatcher = &self.dispatcher;
         self.output_lines.finish(Instant::now(), &mut |line| dispatcher.log(line));
+
         let killed = |reason: String| Some(Reason::new(format!("the plugin process was killed: {reason}")));
         let (kind, reason) = match cause {
             ExitCause::Exited(kind, reason) => (kind, reason),
@@ -263,15 +273,15 @@ async fn sleep_until_some(deadline: Option<Instant>) {
     }
 }
 
-/// Handles the messages of a plugin process.
+/// Handles the messages from a plugin process.
 pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
-    /// Callbacks of the receiver.
+    /// The callbacks behind `receiver`.
     host: Arc<dyn HostCallbacks>,
     files: Files,
     /// Whether a restart was requested, because a file was replaced.
     is_outdated: bool,
-    /// Result of the current report so far. The process learns it with the commit.
+    /// How the current report has fared so far. The process only finds out when it commits.
     report: Code,
     /// Frames that wait to be written.
     outgoing: Vec<u8>,
@@ -300,6 +310,7 @@ impl Dispatcher {
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
         let call = match message {
             ToHost::Call(call) => call,
+            // The only request in a session is `Start`.
             ToHost::Response { code: Code::OK, .. } => {
                 self.deadlines.on_started(Instant::now());
                 return Ok(());
@@ -308,11 +319,12 @@ impl Dispatcher {
                 return Err(ExitCause::NotStarted(PluginError::decode(code, body)));
             }
         };
+
         match call {
             Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
             Call::ReportBegin { .. } => self.report = self.receiver.call(call),
             Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
-            // The report was rejected, so its other chunks are ignored.
+            // The report has been rejected, so its remaining chunks are ignored.
             Call::ReportChunk { .. } => {}
             Call::ReportCommit => {
                 let code = match std::mem::replace(&mut self.report, Code::OUT_OF_ORDER) {
@@ -321,6 +333,7 @@ impl Dispatcher {
                 };
                 write_frame(&ToPlugin::Committed(code), &mut self.outgoing);
             }
+            // The plugin only sees "permission denied", so add what we know about its sandbox.
             Call::Status { health, reason, counters } if is_denial(reason.message) => {
                 if let Some(reason) = self.handle_denial(reason) {
                     self.receiver.call(Call::Status { health, reason: (&reason).into(), counters });
@@ -329,13 +342,14 @@ impl Dispatcher {
             Call::Exited { kind, reason } if is_denial(reason.message) && kind == ExitCode::FAILED => {
                 return Err(ExitCause::Exited(kind, self.handle_denial(reason)));
             }
+            // The exit is only passed on once the process is really gone.
             Call::Exited { kind, reason } => return Err(ExitCause::Exited(kind, reason.to_reason())),
             call => _ = self.receiver.call(call),
         }
         Ok(())
     }
 
-    /// Returns the reason with its explanation, or `None` if a restart fixes the problem.
+    /// Returns the reason with an explanation, or `None` if a restart will fix the problem.
     fn handle_denial(&mut self, reason: ReasonBytes<'_>) -> Option<Reason> {
         if let Some(path) = self.files.replaced() {
             self.request_restart(&path);
@@ -347,14 +361,14 @@ impl Dispatcher {
     }
 
     fn request_restart(&mut self, path: &Path) {
-        if !std::mem::replace(&mut self.is_outdated, true) {
+        if !self.is_outdated {
+            self.is_outdated = true;
             self.host.needs_restart(format!("{} is a new file", path.display()).into());
         }
     }
 
     fn log(&self, line: &str) {
-        let (level, message) = (LevelCode::INFO, line.as_bytes());
-        self.receiver.call(Call::Log { level, target: b"output", message });
+        self.receiver.call(Call::Log { level: LevelCode::INFO, target: b"output", message: line.as_bytes() });
     }
 }
 

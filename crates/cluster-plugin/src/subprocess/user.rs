@@ -1,8 +1,8 @@
-//! The user of a plugin process.
+//! Looks up the user that a plugin process runs as.
 
 use nix::unistd::{self, Uid};
 
-/// IDs of a user and its group.
+/// A user ID and its group ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) uid: u32,
@@ -29,7 +29,7 @@ impl User {
         };
         match known.ok().flatten() {
             Some(user) => Some(Self { uid: user.uid.as_raw(), gid: user.gid.as_raw() }),
-            // An ID needs no entry in the user database. Its group has the same ID.
+            // A numeric ID doesn't need an entry in the user database. Its group then gets the same ID.
             None => uid.map(|uid| Self { uid, gid: uid }),
         }
     }

@@ -24,7 +24,7 @@ use crate::{
     scan::{PluginFile, is_plugin_file, version_hash},
 };
 
-/// Checks the files at `paths` against the pins. Returns the result for each, and the names of the pins that have no file.
+/// Checks the files at `paths` against the pins. Returns each file's result, and the pins that have no file.
 pub(crate) fn select(
     pins: &PluginsConfig,
     paths: &[PathBuf],
@@ -60,8 +60,8 @@ pub(crate) fn select(
     (files, missing)
 }
 
-/// Returns the hash of the plugin file that a pin stands for. Unless the pin is that of an installed manifest, they are
-/// the same.
+/// Returns the hash of the plugin file that a pin stands for. That's the pin itself, unless it names an
+/// installed manifest.
 fn file_hash(pin: ContentHash, paths: &[PathBuf]) -> ContentHash {
     let mut named = paths.iter().filter(|path| version_hash(path) == Some(pin));
     named.find_map(|path| read_manifest(path, pin)).map_or(pin, |entry| entry.sha256)
@@ -71,6 +71,8 @@ fn read_manifest(path: &Path, hash: ContentHash) -> Option<ReleaseFile> {
     let mut bytes = Vec::new();
     let file = File::from(open(path, READ_FLAGS, Mode::empty()).ok()?);
     file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+
+    // The hash in the file's name proves nothing.
     if ContentHash::of_bytes(&bytes) != hash {
         return None;
     }
@@ -92,6 +94,7 @@ fn assign_trust(
     {
         plugin.trust = TrustLevel::Shipped;
     } else if selected.iter().any(|it| it.manifest.name == plugin.manifest.name)
+        // The pinned version may not be installed, so also recognize the plugin by its pin's name.
         || pins.contains_key(&plugin.manifest.name)
         || plugin.manifest.exports.iter().any(|export| pins.contains_key(&export.name))
     {

@@ -1,5 +1,5 @@
-//! Recognises the plugin files that were installed with the program. A name or a flag proves nothing, so a list of
-//! hashes decides.
+//! Recognizes the plugin files that were installed with the program. A name or a flag proves nothing, so a
+//! list of hashes decides.
 
 use std::{
     collections::BTreeMap,
@@ -15,9 +15,9 @@ const LIST_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippedList {
-    /// File in the format of `sha256sum`.
+    /// The list, in `sha256sum` format.
     path: Option<PathBuf>,
-    /// Results so far. Only the files in use are hashed.
+    /// Cached results. Only the files that are actually used get hashed.
     verified: Mutex<BTreeMap<PathBuf, Option<InspectedPlugin>>>,
 }
 
@@ -30,7 +30,8 @@ impl ShippedList {
         self.path.as_deref()
     }
 
-    /// Whether the list has a hash. If it has, but another user could have written the list, that is the error.
+    /// Whether the list contains a hash. It's an error if it does, but another user could have written the
+    /// list.
     pub(crate) fn contains(&self, hash: ContentHash) -> Result<bool, RejectedPlugin> {
         let Some(path) = self.path().and_then(|path| path.canonicalize().ok()).filter(|it| it.is_file())
         else {
@@ -46,15 +47,18 @@ impl ShippedList {
         }
     }
 
-    /// Returns a listed plugin with its hash, so that no other content is loaded in its place.
+    /// Returns the plugin if it's on the list, with its hash filled in so that nothing else can be loaded in
+    /// its place.
     pub(crate) fn verify(&self, plugin: &InspectedPlugin) -> Option<InspectedPlugin> {
         let verify = || {
             let hashed = match plugin.content {
                 Some(_) => plugin.clone(),
+                // The file may have been replaced since the scan.
                 None => inspect_and_hash(&plugin.path).ok().filter(|it| it.handshake == plugin.handshake)?,
             };
             self.contains(hashed.content?).ok()?.then_some(hashed)
         };
+
         let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         verified.entry(plugin.path.clone()).or_insert_with(verify).clone()
     }

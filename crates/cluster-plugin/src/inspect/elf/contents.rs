@@ -1,4 +1,4 @@
-//! Reads the symbol, the handshake and the requirements of a plugin from a checked ELF file.
+//! Reads a plugin's symbol, handshake and requirements from an ELF file that has passed the checks.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use object::{
 use super::{Image, damaged, unreadable};
 use crate::inspect::{GlibcVersion, RejectReason, library::PluginSymbols};
 
-/// Maximum number of library versions that a plugin needs. A damaged file can repeat each entry 65,535 times.
+/// The most library versions that a plugin may need. A damaged file can repeat each entry 65,535 times.
 const VERSIONS_MAX: usize = 1024;
 
 impl<'d, R: ReadRef<'d>> Image<'d, R> {
@@ -29,7 +29,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         symbols.into_only()
     }
 
-    /// Returns the directories where the dynamic loader would look for the libraries of the plugin first.
+    /// Returns the plugin's own search path, where the dynamic loader would look for its libraries first.
     pub(super) fn search_path(&self) -> Result<Option<String>, RejectReason> {
         let offset = self.dynamic(elf::DT_RPATH).or_else(|| self.dynamic(elf::DT_RUNPATH));
         offset.map(|offset| self.dynamic_string(offset)).transpose()
@@ -68,6 +68,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             return Ok(None);
         };
         let strings = self.sections.strings(self.endian, self.data, strings).map_err(damaged)?;
+
         let mut newest = None;
         let mut count = 0;
         for need in needs {
@@ -86,7 +87,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         Ok(newest)
     }
 
-    /// Returns the bytes at the symbol. In memory they must be the same as in the file.
+    /// Returns the bytes at the symbol, provided that loading the library won't change them.
     pub(super) fn handshake(&self, address: u64) -> Result<[u8; HANDSHAKE_BYTES], RejectReason> {
         let invalid = |message: &str| RejectReason::InvalidHandshake(message.to_owned());
         let range = self
@@ -107,7 +108,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             address < range.end && address.saturating_add(pointer) > range.start
         };
         for section in self.sections.iter() {
-            // Sections without an address are not loaded. Their relocations are for debuggers.
+            // Sections without an address aren't loaded, so their relocations only matter to debuggers.
             if section.sh_addr(self.endian) == 0 {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The functions of Linux.
+//! Linux-specific code.
 
 #[cfg(feature = "loader")]
 mod sandbox;
@@ -21,32 +21,32 @@ use socket2::Socket;
 pub(crate) use self::sandbox::{confine, has_sandbox, system_paths, warn_if_unconfined};
 pub(crate) use self::sealed_copy::sealed_copy;
 
-/// Whether the files and the memory of a plugin process can be limited.
+/// Whether a plugin process's file access and memory can be limited.
 pub(crate) const HAS_SANDBOX: bool = true;
 /// Whether the dynamic loader can open a file by its name in [`DESCRIPTORS`].
 pub(crate) const LOADS_DESCRIPTORS: bool = true;
-/// Directory with an entry for each open file of this process.
+/// The directory that has an entry for each of this process's open files.
 pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
-/// Flag that is missing in `libloading`: even `dlclose` does not unload the library.
+/// A flag that `libloading` lacks: not even `dlclose` unloads the library.
 pub(crate) const RTLD_NODELETE: i32 = 0x1000;
-/// Group whose members can become root, and may therefore write to directories with plugins.
+/// A group whose members can become root anyway, so it may have write access to plugin directories.
 pub(crate) const ADMIN_GROUP: Option<u32> = None;
-/// Place of a [`sealed_copy()`], for errors.
+/// Where a [`sealed_copy()`] is kept, for error messages.
 pub(crate) const SEALED_COPY_PLACE: &str = "protected memory, or to a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str =
     "allow the system call memfd_create, or set TMPDIR to a writable directory with free space";
 
-/// Returns the type and the permissions of a file.
+/// Returns a file's type and permission bits.
 pub(crate) fn mode(stat: &Stat) -> u32 {
     stat.st_mode
 }
 
-/// Returns a file with the same content and a position of its own.
+/// Opens the same content again, with an independent file position.
 pub(crate) fn reopen(file: &File) -> io::Result<File> {
     File::open(format!("{DESCRIPTORS}/{}", file.as_raw_fd()))
 }
 
-/// Blocks until the other end of a socket is closed. It reads nothing.
+/// Blocks until the other end of a socket is closed, without reading from it.
 pub(crate) fn wait_until_closed(socket: &UnixStream) {
     let closed = PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR;
     loop {
@@ -58,8 +58,7 @@ pub(crate) fn wait_until_closed(socket: &UnixStream) {
     }
 }
 
-/// Ends a connection with keepalives after `limit` without an answer. That is the time of `_keepalives`
-/// attempts.
+/// Drops a connection whose keepalives go unanswered for `limit`. macOS counts `_keepalives` instead.
 pub(crate) fn limit_silence(socket: &Socket, limit: Duration, _keepalives: u32) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(limit))
 }

@@ -1,4 +1,4 @@
-//! Limits the files of a plugin process with Landlock.
+//! Restricts a plugin process's file access with Landlock.
 
 use std::{
     fs::{self, File},
@@ -14,12 +14,11 @@ use landlock::{
 use rustix::thread::{set_name, set_no_new_privs};
 use tracing::warn;
 
-/// The newest version of Landlock whose restrictions are used. Older kernels apply those that they know.
+/// The newest Landlock version whose restrictions we use. Older kernels enforce the ones that they know.
 const LANDLOCK: ABI = ABI::V9;
 
-/// Files and directories that every program needs: libraries, programs, settings, certificates, and
-/// information about the system. Of `/proc`, only the own process is included, because others have secrets in
-/// their environment.
+/// What every program needs: libraries, executables, settings, certificates and system information. Other
+/// processes' entries in `/proc` are left out, because their environments hold secrets.
 const SYSTEM_PATHS: [&str; 19] = [
     "/usr",
     "/lib",
@@ -42,8 +41,8 @@ const SYSTEM_PATHS: [&str; 19] = [
     "/run/secrets/eks.amazonaws.com",
 ];
 
-/// Restricts this process, which must have only one thread. Kernels without Landlock do not restrict the
-/// access to files.
+/// Restricts this process, which must still be single-threaded. Without Landlock, file access stays
+/// unrestricted.
 pub(crate) fn confine(read: &[PathBuf], write: &[PathBuf], plugin: Option<&File>) -> io::Result<()> {
     // Otherwise `top` would show the name `exe`.
     set_name(c"cluster-plugin")?;
@@ -56,14 +55,17 @@ fn restrict_files(
     writable: &[PathBuf],
     plugin: Option<&File>,
 ) -> Result<RulesetStatus, RulesetError> {
-    let (read, write) = (AccessFs::from_read(LANDLOCK), AccessFs::from_all(LANDLOCK));
+    let read = AccessFs::from_read(LANDLOCK);
+    let write = AccessFs::from_all(LANDLOCK);
+
     let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
     let mut ruleset = allow(ruleset, readable.iter().cloned(), read)?;
     ruleset = allow(ruleset, writable.iter().cloned(), write)?;
     ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
+
     if let Some(plugin) = plugin {
-        // The dynamic loader opens the file again by its descriptor. For a sealed copy there can be no rule,
-        // because it is in no file system, and it needs none.
+        // The dynamic loader reopens the file through its descriptor. A sealed copy isn't on any file system,
+        // so adding its rule fails, but it doesn't need one either.
         let rule = PathBeneath::new(plugin, AccessFs::ReadFile);
         if let Ok(Ok(allowed)) = ruleset.try_clone().map(|copy| copy.add_rule(rule)) {
             ruleset = allowed;
@@ -72,7 +74,7 @@ fn restrict_files(
     ruleset.restrict_self().map(|restricted| restricted.ruleset)
 }
 
-/// Allows the access to paths. Missing paths are skipped.
+/// Grants access to the paths that exist, and skips the rest.
 fn allow(
     mut ruleset: RulesetCreated,
     paths: impl Iterator<Item = PathBuf>,
@@ -91,8 +93,8 @@ pub(crate) fn system_paths() -> Vec<PathBuf> {
     SYSTEM_PATHS.into_iter().map(PathBuf::from).chain(resolver_directory()).collect()
 }
 
-/// Returns the directory of the real `resolv.conf`. The directory is allowed, because programs replace the
-/// file.
+/// Returns the directory of the real `resolv.conf`. A rule for the file alone would lapse when a program
+/// replaces it.
 fn resolver_directory() -> Option<PathBuf> {
     fs::canonicalize("/etc/resolv.conf").ok()?.parent().map(Path::to_owned)
 }
@@ -103,7 +105,7 @@ pub(crate) fn has_sandbox() -> bool {
     ruleset.handle_access(AccessFs::Execute).and_then(Ruleset::create).is_ok()
 }
 
-/// Logs once if [`confine`] cannot restrict the access to files.
+/// Warns once if [`confine`] can't restrict file access.
 pub(crate) fn warn_if_unconfined() {
     static LOGGED: Once = Once::new();
     LOGGED.call_once(|| {

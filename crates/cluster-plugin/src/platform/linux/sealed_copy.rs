@@ -1,7 +1,7 @@
 //! Copies a file into memory and seals the copy.
 //!
-//! Other processes can write to a plugin file at any time. The file is therefore copied first, and the copy is
-//! checked and loaded. The kernel rejects every write to a sealed copy.
+//! Other processes can write to a plugin file at any time, so we copy it first, and check and load the copy.
+//! The kernel rejects every write to a sealed copy.
 
 use std::{
     fs::File,
@@ -16,16 +16,17 @@ use rustix::{
 
 use crate::private_copy::PrivateCopy;
 
-/// Maximum number of attempts to seal a copy. While a page of the copy is in use, the kernel waits 150 ms in
-/// each.
+/// How many times to try sealing a copy. While one of its pages is in use, the kernel waits 150 ms per
+/// attempt.
 const SEAL_ATTEMPTS_MAX: u32 = 20;
 
 /// Returns a copy of at most `bytes_max` bytes that no process can change.
 pub(crate) fn sealed_copy(mut file: &File, bytes_max: u64) -> io::Result<File> {
-    // A filter of system calls can refuse this. Then the copy is a file without a name, open only for reading.
+    // A seccomp filter may forbid this. Fall back to an unlinked temporary file that's only open for reading.
     let Ok(mut copy) = memfd().map(File::from) else {
         return File::open(PrivateCopy::new(file, bytes_max)?.path());
     };
+
     file.rewind()?;
     io::copy(&mut file.take(bytes_max), &mut copy)?;
     seal(&copy)?;
@@ -43,8 +44,8 @@ fn seal(copy: &File) -> Result<(), Errno> {
     fcntl_add_seals(copy, seals)
 }
 
-/// Returns an empty file in memory, without the right to execute it. Such files are allowed where
-/// `vm.memfd_noexec` forbids others, and the dynamic loader can still map them.
+/// Returns an empty, non-executable file in memory. That works even where `vm.memfd_noexec` is set, and the
+/// dynamic loader can still map it.
 fn memfd() -> Result<OwnedFd, Errno> {
     const NAME: &str = "cluster-host-plugin";
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
