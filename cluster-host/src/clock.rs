@@ -10,3 +10,11 @@ use cluster_core::Now;
 pub(crate) fn now() -> Now {
     Now { instant: Instant::now(), wall: SystemTime::now() }
 }
+
+/// Waits until a deadline, or forever if there is none.
+pub(crate) async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
+        None => std::future::pending().await,
+    }
+}

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::problem::{Problem, ProblemKind};
-use crate::net::{ListenAddress, Listener, ListeningSocket, Socket, Tls};
+use crate::net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Socket, Tls};
 
 /// Wait after a failed `accept`. The most frequent cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -200,7 +200,7 @@ impl Connections {
             (Some(tls), Socket::Tcp(socket)) => {
                 self.tasks.spawn(connection.serve_tls(Arc::clone(tls), socket))
             }
-            (_, socket) => self.tasks.spawn(connection.serve(socket)),
+            (_, socket) => self.tasks.spawn(connection.serve(socket.into_stream())),
         };
         if let Overload::CloseOldest(connections) = &mut self.overload {
             connections.retain(|connection| !connection.is_finished());
@@ -234,7 +234,7 @@ impl Connections {
 }
 
 impl Connection {
-    async fn serve(mut self, socket: Socket) {
+    async fn serve(mut self, socket: BoxedStream) {
         let serving = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.limits.header_read_timeout)

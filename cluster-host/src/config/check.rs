@@ -121,11 +121,7 @@ impl CheckConfig {
                 "has no effect without a URL with https://",
             );
         }
-        require(
-            cfg!(feature = "tls") || !is_https,
-            "http",
-            "needs TLS; build this program with the feature `tls`",
-        );
+
         require(
             self.ca_file.is_none() || !self.tls_skip_verify,
             "ca_file",

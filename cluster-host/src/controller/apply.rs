@@ -10,13 +10,12 @@ use cluster_core::{
     membership::{ConnectorId, ConnectorInput},
 };
 use cluster_plugin::CodeId;
-use cluster_sdk::StopReason;
 
 use super::{
     Controller,
     check::{Checker, RoleChecker},
     desired::{DesiredConnector, DesiredState, DesiredTopology},
-    diff::{ActiveConnector, ConfigDiff, PendingRemoval, TopologyChange},
+    diff::{ConfigDiff, PendingRemoval, TopologyChange},
     instance::SupervisedInstance,
     spec::InstanceId,
 };
@@ -133,7 +132,7 @@ impl Controller {
             return instance.set_topologies(&desired.topologies);
         }
 
-        let before = self.active.connectors.insert(id, ActiveConnector::new(desired));
+        let before = self.active.connectors.insert(id, desired.clone());
         let (Some(instance), Some(before)) = (self.instances.get_mut(&instance_id), before) else {
             if desired.attaches() {
                 self.ctx.local_node.await_connector(id, &desired.name);
@@ -146,7 +145,8 @@ impl Controller {
         };
 
         self.membership.change_connector(desired.spec(id));
-        if before.config.connect == desired.config.connect && before.code_id == desired.plugin.code_id {
+        if before.config.connect == desired.config.connect && before.plugin.code_id == desired.plugin.code_id
+        {
             instance.set_topologies(&desired.topologies);
         } else {
             instance.replace(desired.instance(id), DesiredConnector::policy(), now.instant);
@@ -205,7 +205,7 @@ impl Controller {
         let deadline = now.instant + REPORT_AWAITED_MAX;
         self.active.removals.insert(name.clone(), PendingRemoval { awaited, deadline });
         // The node keeps running, so the strategy must not tell the others that it's leaving.
-        self.stop_instance(&InstanceId::Strategy(name.clone()), StopReason::Restart, now);
+        self.stop_instance(&InstanceId::Strategy(name.clone()), now);
     }
 
     /// Stops a connector. Connections that can outlive it stay open.
@@ -213,7 +213,7 @@ impl Controller {
         self.active.connectors.remove(&id);
         self.ctx.local_node.remove_connector(id);
         self.membership.remove_connector(id, now);
-        self.stop_instance(&InstanceId::Connector(id), StopReason::Restart, now);
+        self.stop_instance(&InstanceId::Connector(id), now);
     }
 
     /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.

@@ -72,7 +72,7 @@ impl HostCallbacks for InstanceCallbacks {
         let InstanceId::Strategy(topology) = &self.source.instance else {
             return Err(ReportError::HostFailed);
         };
-        self.mailbox.report(topology, self.source.start, report).map_err(|_full| ReportError::TooMany)?;
+        self.mailbox.report(topology, self.source.start, report)?;
         self.status.record_report(topology);
         Ok(())
     }

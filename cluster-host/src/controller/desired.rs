@@ -100,7 +100,7 @@ pub(crate) struct DesiredTopology {
 }
 
 /// A connector, shared by all topologies with the same `connect`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DesiredConnector {
     pub(crate) name: String,
     /// The configuration of the first of these topologies.

@@ -111,22 +111,13 @@ pub(super) struct ActiveState {
     config: Config,
     /// The code that each topology's strategy runs.
     code_ids: BTreeMap<TopologyName, CodeId>,
-    pub(super) connectors: BTreeMap<ConnectorId, ActiveConnector>,
+    pub(super) connectors: BTreeMap<ConnectorId, DesiredConnector>,
     /// How many connector IDs have been handed out. They are never reused.
     connectors_count: u32,
     /// The connectors that the configuration asks for. Any other goes away with the last topology that uses
     /// it.
     wanted: BTreeSet<ConnectorId>,
     pub(super) removals: BTreeMap<TopologyName, PendingRemoval>,
-}
-
-/// A running connector.
-#[derive(Debug)]
-pub(super) struct ActiveConnector {
-    name: String,
-    pub(super) config: TopologyConfig,
-    topologies: Vec<TopologyName>,
-    pub(super) code_id: CodeId,
 }
 
 /// A removed topology that is keeping its members for now.
@@ -178,17 +169,6 @@ impl ConfigDiff {
             TopologyChange::None => &mut self.unchanged,
         };
         names.push(name.clone());
-    }
-}
-
-impl ActiveConnector {
-    pub(super) fn new(desired: &DesiredConnector) -> Self {
-        Self {
-            name: desired.name.clone(),
-            config: desired.config.clone(),
-            topologies: desired.topologies.clone(),
-            code_id: desired.plugin.code_id,
-        }
     }
 }
 
@@ -273,7 +253,7 @@ impl ActiveState {
         &self,
         ids: &mut [Option<ConnectorId>],
         desired: &[DesiredConnector],
-        matches: impl Fn(&DesiredConnector, &ActiveConnector) -> bool,
+        matches: impl Fn(&DesiredConnector, &DesiredConnector) -> bool,
     ) {
         for (index, new) in desired.iter().enumerate() {
             let is_free = |id: &ConnectorId| !ids.contains(&Some(*id));
@@ -287,7 +267,7 @@ impl ActiveState {
 
     /// Returns the connectors that no topology uses any more.
     pub(super) fn unused_connectors(&self) -> Vec<ConnectorId> {
-        let is_used = |id: &ConnectorId, connector: &ActiveConnector| {
+        let is_used = |id: &ConnectorId, connector: &DesiredConnector| {
             self.wanted.contains(id)
                 || connector.topologies.iter().any(|name| self.removals.contains_key(name))
         };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_core::{Health, Reason, Report, TopologyName, membership::ConnectorInput};
-use cluster_sdk::LocalReport;
+use cluster_sdk::{LocalReport, ReportError};
 use tokio::sync::Notify;
 
 use super::{restart::ExitReason, spec::EventSource};
@@ -56,18 +56,14 @@ pub(crate) struct PendingReports {
     nodes: usize,
 }
 
-/// Error: too many reports wait already.
-#[derive(Debug)]
-pub(crate) struct MailboxFull;
-
 impl Mailbox {
-    /// Adds a report.
+    /// Adds a report, unless too many are waiting already.
     pub(crate) fn report(
         &self,
         topology: &TopologyName,
         start: u64,
         report: Report,
-    ) -> Result<(), MailboxFull> {
+    ) -> Result<(), ReportError> {
         let mut queue = self.lock();
         let new = || PendingReports { start, reports: Vec::new(), nodes: 0 };
         let pending = queue.reports.entry(topology.clone()).or_insert_with(new);
@@ -86,7 +82,7 @@ impl Mailbox {
         };
         let nodes = pending.nodes.saturating_add(nodes);
         if nodes > PENDING_NODES_MAX && !pending.reports.is_empty() {
-            return Err(MailboxFull);
+            return Err(ReportError::TooMany);
         }
 
         pending.nodes = nodes;

@@ -8,7 +8,6 @@
 use std::{
     collections::BTreeMap,
     fmt, fs, io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -33,6 +32,7 @@ use super::{
 };
 use crate::{
     config::{self, Diagnostic},
+    net::FileId,
     status::Counters,
 };
 
@@ -66,7 +66,7 @@ struct LastSeen {
 
 /// The metadata of every file that a reload reads. It changes with a file's content or permissions.
 #[derive(Debug, PartialEq, Eq)]
-struct Fingerprint(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
+struct Fingerprint(BTreeMap<PathBuf, FileId>);
 
 /// The result of a reload or a dry run.
 ///
@@ -233,19 +233,17 @@ impl ConfigReloader {
         &self,
         registry: &Arc<PluginRegistry>,
     ) -> Result<(PluginRegistry, Result<ValidatedConfig, ReloadError>), ReloadError> {
-        let (path, registry) = (self.config.clone(), Arc::clone(registry));
-        blocking(move || {
+        let path = self.config.clone();
+        let registry = Arc::clone(registry);
+
+        // Reading files and loading plugins both block.
+        let task = spawn_blocking(move || {
             let mut registry = registry.rescan();
             let checked = check(&path, &mut registry);
             (registry, checked)
-        })
-        .await
+        });
+        task.await.map_err(|error| ReloadError::Check(error.to_string()))
     }
-}
-
-/// Runs blocking work, such as reading files and loading plugins, on a thread of its own.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ReloadError> {
-    spawn_blocking(work).await.map_err(|error| ReloadError::Check(error.to_string()))
 }
 
 fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, ReloadError> {
@@ -331,37 +329,34 @@ impl Fingerprint {
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
         let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
         let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));
-        let with_metadata = |path: PathBuf| {
-            let metadata = fs::metadata(&path).ok()?;
-            Some((path, (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())))
-        };
-        Self(entries.take(FILES_MAX).chain([config.to_owned()]).filter_map(with_metadata).collect())
+        let paths = entries.take(FILES_MAX).chain([config.to_owned()]);
+        Self(paths.filter_map(|path| FileId::of(&path).map(|id| (path, id))).collect())
     }
 }
 
 impl fmt::Display for Reloaded {
     /// Writes the changes as one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.plugin_files.join("; "))?;
-        let mut is_first = self.plugin_files.is_empty();
-        let is_shown = |(label, names): &(&str, &[TopologyName])| *label != UNCHANGED && !names.is_empty();
-        for (label, names) in self.changes.lists().into_iter().filter(is_shown) {
-            let names: Vec<_> = names.iter().map(TopologyName::as_str).collect();
-            write!(f, "{}{label} {}", if is_first { "" } else { "; " }, names.join(", "))?;
-            is_first = false;
+        let mut parts = self.plugin_files.clone();
+        for (label, names) in self.changes.lists() {
+            if label != UNCHANGED && !names.is_empty() {
+                let names: Vec<_> = names.iter().map(TopologyName::as_str).collect();
+                parts.push(format!("{label} {}", names.join(", ")));
+            }
         }
-        for (label, names) in self.changes.hooks.lists().into_iter().filter(|(_, names)| !names.is_empty()) {
-            write!(f, "{}hooks {label}: {}", if is_first { "" } else { "; " }, names.join(", "))?;
-            is_first = false;
+        for (label, names) in self.changes.hooks.lists() {
+            if !names.is_empty() {
+                parts.push(format!("hooks {label}: {}", names.join(", ")));
+            }
         }
-        for table in &self.changes.tables {
-            write!(f, "{}changed [{table}]", if is_first { "" } else { "; " })?;
-            is_first = false;
+        parts.extend(self.changes.tables.iter().map(|table| format!("changed [{table}]")));
+
+        if parts.is_empty() {
+            return f.write_str("no changes");
         }
-        match (is_first, self.changes.unchanged.len()) {
-            (true, _) => f.write_str("no changes"),
-            (false, 0) => Ok(()),
-            (false, count) => write!(f, "; {count} as before"),
+        if !self.changes.unchanged.is_empty() {
+            parts.push(format!("{} as before", self.changes.unchanged.len()));
         }
+        f.write_str(&parts.join("; "))
     }
 }

@@ -9,7 +9,6 @@ use std::{
 };
 
 use cluster_core::EventLog;
-use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -27,6 +26,7 @@ use super::{
 use crate::{
     clock,
     config::DnsConfig,
+    net::bind_udp_and_tcp,
     status::{Counters, counters::QueryResult},
 };
 
@@ -38,9 +38,6 @@ const CONNECTIONS_MAX: usize = 128;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Wait after an error of a socket, such as too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// Requested size of the receive buffer. nginx sends two queries for each member at the same time.
-const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
-const BACKLOG: i32 = 1_024;
 
 /// Open sockets of the DNS interface.
 #[derive(Debug)]
@@ -60,20 +57,10 @@ struct ServerState {
 
 impl DnsServer {
     pub(crate) fn bind(config: &DnsConfig) -> io::Result<Self> {
-        let open = |kind| {
-            let socket = Socket::new(Domain::for_address(config.listen), kind, None)?;
-            // Closed connections of the previous start must not block the port.
-            socket.set_reuse_address(kind == Type::STREAM)?;
-            socket.set_nonblocking(true)?;
-            socket.bind(&config.listen.into()).map(|()| socket)
-        };
-        let (udp, tcp) = (open(Type::DGRAM)?, open(Type::STREAM)?);
-        // The kernel uses its own limit if that is lower, or refuses the request.
-        drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
-        tcp.listen(BACKLOG)?;
+        let (udp, tcp) = bind_udp_and_tcp(config.listen)?;
         let responder = Responder::new(&config.domain, config.udp_bytes_max).map_err(io::Error::other)?;
         info!(address = %config.listen, domain = config.domain, "DNS interface started");
-        Ok(Self { udp: udp.into(), tcp: tcp.into(), responder })
+        Ok(Self { udp, tcp, responder })
     }
 
     /// Answers queries on a new thread, until `stopped` is ready.

@@ -10,7 +10,7 @@ use cluster_client::{Address, Hook, HookFailure};
 use cluster_core::{Backoff, Cursor, Delivery, Epoch, Event, EventLog, Snapshot, Start, Subscription};
 use tokio::{
     sync::watch,
-    time::{sleep, sleep_until, timeout_at},
+    time::{sleep, timeout_at},
 };
 use tracing::{error, info, warn};
 
@@ -233,7 +233,7 @@ impl Worker {
                         return Some(Trigger::Event(event));
                     }
                 }
-                () = until(save_due) => {}
+                () = clock::sleep_until(save_due) => {}
             }
         }
     }
@@ -418,13 +418,5 @@ async fn stop_deadline(control: &watch::Receiver<HookControl>) {
     else {
         return;
     };
-    until(stop.map(StopRequest::deadline)).await;
-}
-
-/// Waits until a time, or indefinitely.
-async fn until(time: Option<Instant>) {
-    match time {
-        Some(time) => sleep_until(time.into()).await,
-        None => std::future::pending().await,
-    }
+    clock::sleep_until(stop.map(StopRequest::deadline)).await;
 }

@@ -34,7 +34,7 @@ type TokenHash = [u8; 32];
 impl TokenFile {
     pub(crate) fn load(path: &Path) -> Result<Self, CredentialFileError> {
         let file = FileId::of(path);
-        let tokens = read_tokens(path)?;
+        let tokens = read_hashes(path)?;
         Ok(Self { path: path.to_owned(), loaded: Mutex::new(LoadedTokens { file, tokens: Ok(tokens) }) })
     }
 
@@ -43,11 +43,11 @@ impl TokenFile {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let file = FileId::of(&self.path);
         if file.is_none() || loaded.file != file {
-            let tokens = read_tokens(&self.path);
+            let tokens = read_hashes(&self.path);
             if let Err(error) = &tokens
                 && loaded.tokens.as_ref().err() != Some(error)
             {
-                tracing::warn!(err = %error, "cannot read the tokens of the API; all requests are rejected");
+                tracing::warn!(err = %error, "cannot read the API's tokens; all requests are rejected");
             }
             *loaded = LoadedTokens { file, tokens };
         }
@@ -69,18 +69,13 @@ fn hash(bytes: &[u8]) -> TokenHash {
     Sha256::digest(bytes).into()
 }
 
-/// Returns the first token of a file, which clients send.
-#[cfg(feature = "cli")]
-pub(crate) fn first_token(path: &Path) -> Result<String, CredentialFileError> {
-    parse_tokens(path, |tokens| tokens.first().copied().unwrap_or_default().to_owned())
+fn read_hashes(path: &Path) -> Result<Vec<TokenHash>, CredentialFileError> {
+    Ok(read_tokens(path)?.iter().map(|token| hash(token.as_bytes())).collect())
 }
 
-fn read_tokens(path: &Path) -> Result<Vec<TokenHash>, CredentialFileError> {
-    parse_tokens(path, |tokens| tokens.iter().map(|token| hash(token.as_bytes())).collect())
-}
-
-fn parse_tokens<T>(path: &Path, take: impl FnOnce(&[&str]) -> T) -> Result<T, CredentialFileError> {
-    let wrong = |why: &str| CredentialFileError { path: path.to_owned(), why: why.to_owned() };
+/// Returns a file's tokens, of which there is at least one. Clients send the first.
+pub(super) fn read_tokens(path: &Path) -> Result<Vec<String>, CredentialFileError> {
+    let wrong = |why: &str| CredentialFileError::new(path, why);
     let bytes = read_private(path)?;
     let text = str::from_utf8(&bytes).map_err(|_error| wrong("is not UTF-8"))?;
     let tokens: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -95,6 +90,6 @@ fn parse_tokens<T>(path: &Path, take: impl FnOnce(&[&str]) -> T) -> Result<T, Cr
             "contains an invalid token; use at least {TOKEN_BYTES_MIN} ASCII characters without spaces"
         )))
     } else {
-        Ok(take(&tokens))
+        Ok(tokens.into_iter().map(str::to_owned).collect())
     }
 }

@@ -1,7 +1,6 @@
 //! Credentials of the commands for a daemon that listens on a port.
 
 use std::{
-    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -11,7 +10,8 @@ use rustls::{ClientConfig, crypto::ring};
 
 use super::{
     CredentialFileError,
-    bearer_token::first_token,
+    bearer_token::read_tokens,
+    host_and_port, is_loopback_host,
     tls::{certificates, private_key, roots},
 };
 
@@ -50,11 +50,11 @@ impl CredentialFiles {
                      on the machine of the daemon",
                     client.address()
                 );
-                return Err(CredentialFileError { path: path.clone(), why });
+                return Err(CredentialFileError::new(path, why));
             }
-            let invalid =
-                |error: cluster_client::Error| CredentialFileError { path: path.clone(), why: error.message };
-            client = client.with_token(&first_token(path)?).map_err(invalid)?;
+            let token = read_tokens(path)?.into_iter().next().unwrap_or_default();
+            client =
+                client.with_token(&token).map_err(|error| CredentialFileError::new(path, error.message))?;
         }
         Ok(if is_tls { client.with_tls(Arc::new(self.tls()?)) } else { client })
     }
@@ -65,28 +65,21 @@ impl CredentialFiles {
             path: SYSTEM_CAS[0].into(),
             why: "does not exist: set --ca to the CA certificates of the daemon".to_owned(),
         })?;
-        let invalid = |path: &Path, error: rustls::Error| CredentialFileError {
-            path: path.to_owned(),
-            why: error.to_string(),
-        };
+
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| invalid(&ca, error))?
+            .map_err(|error| CredentialFileError::new(&ca, error))?
             .with_root_certificates(roots(&ca)?);
         match &self.certificate {
             None => Ok(builder.with_no_client_auth()),
             Some((certificate, key)) => builder
                 .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
-                .map_err(|error| invalid(certificate, error)),
+                .map_err(|error| CredentialFileError::new(certificate, error)),
         }
     }
 }
 
 /// Whether requests to this address stay on this machine.
 fn is_loopback(address: &Address) -> bool {
-    let Address::Http(authority) = address else { return false };
-    match authority.parse::<SocketAddr>() {
-        Ok(address) => address.ip().is_loopback(),
-        Err(_name) => authority.starts_with("localhost:"),
-    }
+    matches!(address, Address::Http(authority) if is_loopback_host(host_and_port(authority).0))
 }

@@ -1,7 +1,7 @@
 //! Reading files with secrets and certificates, which must not be writable or readable by other users.
 
 use std::{
-    fs,
+    fmt, fs,
     io::Read as _,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
@@ -22,53 +22,54 @@ pub struct CredentialFileError {
 
 /// Metadata of a file that change with its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FileId(u64, u64, u64, i64, i64);
+pub(crate) struct FileId(u64, u32, u64, u64, i64, i64);
 
 /// Reads a file that only its owner and its group may read, and only its owner may write.
 pub(crate) fn read_private(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, |mode| {
-        let shared = mode & 0o027;
-        (shared != 0).then(|| {
-            format!(
-                "other users can read or write it (mode {:04o}); set the mode 0400 or 0440",
-                mode & 0o7777
-            )
-        })
-    })
+    read(path, 0o027)
 }
 
 /// Reads a file that all users may read.
 pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, |_mode| None)
+    read(path, 0)
 }
 
-fn read(path: &Path, refused: impl FnOnce(u32) -> Option<String>) -> Result<Vec<u8>, CredentialFileError> {
-    let wrong = |why: String| CredentialFileError { path: path.to_owned(), why };
+fn read(path: &Path, forbidden_mode: u32) -> Result<Vec<u8>, CredentialFileError> {
+    let wrong = |why| CredentialFileError::new(path, why);
     let unreadable = |error: std::io::Error| wrong(format!("cannot read the file: {error}"));
     // Opening a named pipe would wait for its writer.
     if !fs::metadata(path).map_err(unreadable)?.is_file() {
         return Err(wrong("is not a regular file".to_owned()));
     }
-    let mut file = fs::File::open(path).map_err(unreadable)?;
+    let file = fs::File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
-    if let Some(why) = refused(metadata.mode()) {
-        return Err(wrong(why));
+    let mode = metadata.mode() & 0o7777;
+    if mode & forbidden_mode != 0 {
+        return Err(wrong(format!(
+            "other users can read or write it (mode {mode:04o}); set the mode 0400 or 0440"
+        )));
     }
     if metadata.len() > FILE_BYTES_MAX {
         return Err(wrong(format!("has {} bytes; the maximum is {FILE_BYTES_MAX}", metadata.len())));
     }
     let mut bytes = Vec::new();
-    (&mut file).take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
     Ok(bytes)
+}
+
+impl CredentialFileError {
+    pub(super) fn new(path: &Path, why: impl fmt::Display) -> Self {
+        Self { path: path.to_owned(), why: why.to_string() }
+    }
 }
 
 impl FileId {
     /// Returns the metadata of the file that the path leads to now.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let metadata = fs::metadata(path).ok()?;
-        let mode = u64::from(metadata.mode());
         Some(Self(
-            metadata.ino() ^ mode.rotate_left(48),
+            metadata.ino(),
+            metadata.mode(),
             metadata.dev(),
             metadata.len(),
             metadata.ctime(),

@@ -16,11 +16,11 @@ use std::{
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::{Access, AccessConfig, CredentialFileError};
+use super::{
+    Access, AccessConfig, CredentialFileError,
+    socket::{BACKLOG, bind_socket},
+};
 use crate::io::retry::retry_while_busy;
-
-/// Maximum number of connections that wait to be accepted.
-const BACKLOG: i32 = 1024;
 
 /// Address of the API: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an
 /// [`AccessConfig`].
@@ -280,7 +280,7 @@ impl Drop for SocketFileGuard {
             && fs::symlink_metadata(path).is_ok_and(|now| (now.dev(), now.ino()) == file)
             && let Err(error) = fs::remove_file(path)
         {
-            tracing::warn!(path = %path.display(), err = %error, "cannot remove the socket file of the API");
+            tracing::warn!(path = %path.display(), err = %error, "cannot remove the API's socket file");
         }
     }
 }
@@ -298,18 +298,15 @@ fn bind_tcp(address: &ListenAddress, tcp: SocketAddr) -> Result<Listener, Listen
 
 /// Listens at a port. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is, and also if the kernel has no IPv6.
 fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    if !(address.is_ipv6() && address.ip().is_unspecified()) {
-        return TcpListener::bind(address);
-    }
-    let socket = match Socket::new(Domain::IPV6, Type::STREAM, None) {
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
-            return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()));
+    let socket = match bind_socket(address, Type::STREAM) {
+        Err(error)
+            if address.ip() == Ipv6Addr::UNSPECIFIED
+                && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
+        {
+            bind_socket((Ipv4Addr::UNSPECIFIED, address.port()).into(), Type::STREAM)?
         }
         socket => socket?,
     };
-    socket.set_only_v6(false)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }

@@ -9,12 +9,7 @@ mod interfaces;
 mod listener;
 mod neighbor_table;
 mod socket;
-#[cfg(feature = "tls")]
 mod tls;
-#[cfg(not(feature = "tls"))]
-#[path = "tls_disabled.rs"]
-mod tls;
-#[cfg(feature = "tls")]
 mod tls_client;
 mod tls_config;
 
@@ -22,17 +17,16 @@ pub(crate) use cluster_core::{host_and_port, is_loopback_host, with_port};
 
 #[cfg(feature = "cli")]
 pub(crate) use self::client_credentials::CredentialFiles;
-#[cfg(not(feature = "tls"))]
-pub(crate) use self::tls::TlsClient;
-#[cfg(feature = "tls")]
-pub(crate) use self::tls_client::TlsClient;
+
 pub(crate) use self::{
     access::Access,
+    credential_file::FileId,
     interfaces::{InterfaceAddress, local_hosts},
     listener::ListeningSocket,
     neighbor_table::neighbor_table_warning,
-    socket::Socket,
+    socket::{BoxedStream, Socket, bind_socket, bind_udp_and_tcp},
     tls::Tls,
+    tls_client::TlsClient,
 };
 pub use self::{
     access::AccessConfig,

@@ -1,71 +1,65 @@
-//! Unix, TCP and TLS connections as one type.
+//! Binds sockets, and lets Unix, TCP and TLS connections be used interchangeably.
 
 use std::{
     io,
-    pin::Pin,
-    task::{Context, Poll},
+    net::{SocketAddr, TcpListener, UdpSocket},
 };
 
+use socket2::{Domain, Type};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
 };
-#[cfg(feature = "tls")]
-use tokio_rustls::TlsStream;
 
-/// A connection to the API, or of the check.
+/// How many connections the kernel queues while the daemon is busy or paused.
+pub(super) const BACKLOG: i32 = 1024;
+/// The receive buffer to ask for, because datagrams come in bursts: every member answers a starting node at about
+/// the same time, and nginx sends two DNS queries per member at once.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+
+/// A connection that the API has accepted, before any TLS handshake.
 #[derive(Debug)]
 pub(crate) enum Socket {
     Unix(UnixStream),
     Tcp(TcpStream),
-    /// Boxed, because it is much larger than the others.
-    #[cfg(feature = "tls")]
-    Tls(Box<TlsStream<TcpStream>>),
 }
 
-macro_rules! either {
-    ($socket:expr, $stream:ident => $call:expr) => {
-        match $socket.get_mut() {
-            Self::Unix($stream) => $call,
-            Self::Tcp($stream) => $call,
-            #[cfg(feature = "tls")]
-            Self::Tls($stream) => $call,
+/// A connection of any kind.
+pub(crate) type BoxedStream = Box<dyn Stream>;
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+impl Socket {
+    pub(crate) fn into_stream(self) -> BoxedStream {
+        match self {
+            Self::Unix(stream) => Box::new(stream),
+            Self::Tcp(stream) => Box::new(stream),
         }
-    };
-}
-
-impl AsyncRead for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_read(cx, buffer))
     }
 }
 
-impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        either!(self, stream => Pin::new(stream).poll_write(cx, bytes))
-    }
+/// Listens for both UDP and TCP at one address. The sockets are non-blocking.
+pub(crate) fn bind_udp_and_tcp(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
+    let udp = bind_socket(address, Type::DGRAM)?;
+    // If the kernel's limit is lower, it either applies that or refuses the request.
+    drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
 
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        either!(self, stream => Pin::new(stream).poll_write_vectored(cx, slices))
-    }
+    let tcp = bind_socket(address, Type::STREAM)?;
+    tcp.listen(BACKLOG)?;
+    Ok((udp.into(), tcp.into()))
+}
 
-    fn is_write_vectored(&self) -> bool {
-        true
+/// Binds a non-blocking socket. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` says.
+pub(crate) fn bind_socket(address: SocketAddr, kind: Type) -> io::Result<socket2::Socket> {
+    let socket = socket2::Socket::new(Domain::for_address(address), kind, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
     }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_flush(cx))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_shutdown(cx))
-    }
+    // The previous daemon's closed connections must not block the port. For UDP, the option would share the port.
+    socket.set_reuse_address(kind == Type::STREAM)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
 }

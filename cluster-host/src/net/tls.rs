@@ -13,10 +13,10 @@ use rustls::{
     server::{NoServerSessionStorage, WebPkiClientVerifier},
 };
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_rustls::TlsAcceptor;
 
 use super::{
-    Socket, TlsConfig,
+    BoxedStream, TlsConfig,
     credential_file::{CredentialFileError, FileId, read_private, read_public},
 };
 
@@ -47,10 +47,8 @@ impl Tls {
     }
 
     /// Does the handshake with a client. If the files are invalid now, the previous content is used.
-    pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<Socket> {
-        let server = self.server();
-        let stream = TlsAcceptor::from(server).accept(socket).await?;
-        Ok(Socket::Tls(Box::new(TlsStream::Server(stream))))
+    pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<BoxedStream> {
+        Ok(Box::new(TlsAcceptor::from(self.server()).accept(socket).await?))
     }
 
     fn server(&self) -> Arc<ServerConfig> {
@@ -63,7 +61,7 @@ impl Tls {
                 Err(error) => {
                     tracing::warn!(
                         err = %error,
-                        "cannot load the certificate of the API; the previous one stays in use"
+                        "cannot load the API's certificate; the previous one stays in use"
                     );
                 }
             }
@@ -83,25 +81,23 @@ fn file_ids(config: &TlsConfig) -> [Option<FileId>; 3] {
 }
 
 fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
-    let wrong = |path: &Path, why: &dyn fmt::Display| CredentialFileError {
-        path: path.to_owned(),
-        why: why.to_string(),
-    };
     let provider = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
-        .map_err(|error| wrong(&config.certificate, &error))?;
+        .map_err(|error| CredentialFileError::new(&config.certificate, error))?;
     let builder = match &config.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider);
-            builder.with_client_cert_verifier(verifier.build().map_err(|error| wrong(path, &error))?)
+            builder.with_client_cert_verifier(
+                verifier.build().map_err(|error| CredentialFileError::new(path, error))?,
+            )
         }
     };
     let (chain, key) = (certificates(&config.certificate)?, private_key(&config.key)?);
-    let mut server = builder
-        .with_single_cert(chain, key)
-        .map_err(|error| wrong(&config.certificate, &format_args!("does not match the key: {error}")))?;
+    let mut server = builder.with_single_cert(chain, key).map_err(|error| {
+        CredentialFileError::new(&config.certificate, format_args!("does not match the key: {error}"))
+    })?;
     // Without sessions, each connection is verified by the current CAs.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
@@ -114,28 +110,28 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, CredentialFileError> {
     let mut roots = RootCertStore::empty();
     let (added, _ignored) = roots.add_parsable_certificates(certificates(path)?);
     if added == 0 {
-        return Err(CredentialFileError {
-            path: path.to_owned(),
-            why: "contains no valid CA certificate".to_owned(),
-        });
+        return Err(CredentialFileError::new(path, "contains no valid CA certificate"));
     }
     Ok(roots)
 }
 
 /// Returns the certificates of a file.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
-    let wrong = |why: String| CredentialFileError { path: path.to_owned(), why };
     let bytes = read_public(path)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let certificates = certificates.map_err(|error| wrong(format!("is not PEM: {error}")))?;
-    if certificates.is_empty() { Err(wrong("contains no certificate".to_owned())) } else { Ok(certificates) }
+    let certificates =
+        certificates.map_err(|error| CredentialFileError::new(path, format!("is not PEM: {error}")))?;
+    if certificates.is_empty() {
+        Err(CredentialFileError::new(path, "contains no certificate"))
+    } else {
+        Ok(certificates)
+    }
 }
 
 /// Returns the private key of a file.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialFileError> {
     let bytes = read_private(path)?;
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
-        let why = format!("contains no private key without a password: {error}");
-        CredentialFileError { path: path.to_owned(), why }
+        CredentialFileError::new(path, format!("contains no private key without a password: {error}"))
     })
 }

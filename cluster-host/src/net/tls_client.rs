@@ -8,7 +8,7 @@ use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::TlsConnector;
 
-use super::socket::Socket;
+use super::socket::BoxedStream;
 
 #[derive(Debug)]
 pub(crate) struct TlsClient {
@@ -24,7 +24,7 @@ impl TlsClient {
     }
 
     /// Runs the handshake with a server that must have a certificate for `host`.
-    pub(crate) async fn connect(&mut self, host: &str, stream: TcpStream) -> anyhow::Result<Socket> {
+    pub(crate) async fn connect(&mut self, host: &str, stream: TcpStream) -> anyhow::Result<BoxedStream> {
         let config = if let Some(config) = self.config.take() {
             config
         } else {
@@ -41,7 +41,7 @@ impl TlsClient {
             },
         )?;
         self.config = Some(config);
-        Ok(Socket::Tls(Box::new(stream.into())))
+        Ok(Box::new(stream))
     }
 }
 

@@ -5,17 +5,16 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// `[api.tls]`: TLS on a port. The files are in PEM format. Changes take effect for new connections.
+/// `[api.tls]`: TLS for the API's port. The files are PEM, and changes apply to new connections.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TlsConfig {
-    /// File with the certificate, followed by those of the intermediate CAs.
+    /// Certificate file, including any intermediates.
     pub certificate: PathBuf,
-    /// File with the private key, without a password. Only its owner and its group may read it, as with mode 0440.
+    /// Unencrypted private key file. Only its owner and group may read it (mode 0440).
     pub key: PathBuf,
-    /// File with CA certificates. If it is set, clients need a certificate of one of these CAs (mTLS).
-    /// Otherwise they need a token.
+    /// CA file that client certificates must chain to (mTLS). Without it, clients need a token.
     #[serde(default)]
     pub client_ca: Option<PathBuf>,
 }

@@ -16,7 +16,7 @@ use rustix::{
 use tracing::warn;
 
 use super::{StateError, limits::DAMAGED_FILES_MAX};
-use crate::io::retry;
+use crate::io::{atomic_file::remove_if_present, retry};
 
 const SNAPSHOT: &str = "snapshot";
 const JOURNAL: &str = "journal";
@@ -99,9 +99,7 @@ impl StateDirectory {
     /// Removes the files of a generation.
     pub(super) fn remove(&self, generation: u64) {
         for file in [self.snapshot(generation), self.journal(generation)] {
-            if let Err(error) = fs::remove_file(&file)
-                && error.kind() != io::ErrorKind::NotFound
-            {
+            if let Err(error) = remove_if_present(&file) {
                 warn!(file = %file.display(), err = %error, "cannot remove a file of the state directory");
             }
         }

@@ -245,7 +245,7 @@ impl StateReader<'_> {
         }
         let mut sources = Sources::new();
         for (name, source) in &header.sources {
-            sources.insert(TopologyName::try_new(name).map_err(damaged)?, source.clone().into_owned());
+            sources.insert(TopologyName::try_new(name).map_err(damaged)?, source.clone());
         }
         Ok(StoredSnapshot { generation, epoch: header.epoch, snapshot, sources })
     }
@@ -274,12 +274,12 @@ impl StateReader<'_> {
             events,
             bytes: readable as u64,
             is_damaged: lines.end == ReadEnd::Damaged,
-            is_same_boot: header.boot_id.is_some_and(|id| Some(&*id) == self.key.boot_id.as_deref()),
+            is_same_boot: header.boot_id.is_some() && header.boot_id == self.key.boot_id,
         })
     }
 
     /// Reads the first line, and checks that the file belongs to this host.
-    fn header<'b>(&self, lines: &mut Lines<'b>, kind: FileKind) -> Result<FileHeader<'b>, Unreadable> {
+    fn header(&self, lines: &mut Lines<'_>, kind: FileKind) -> Result<FileHeader, Unreadable> {
         #[derive(serde::Deserialize)]
         struct FormatNumber {
             format: u32,
@@ -294,7 +294,7 @@ impl StateReader<'_> {
         if format > FORMAT {
             return Err(Unreadable::NewerFormat);
         }
-        let header: FileHeader<'b> = serde_json::from_slice(line).map_err(damaged)?;
+        let header: FileHeader = serde_json::from_slice(line).map_err(damaged)?;
         if header.kind != kind {
             return Err(Unreadable::Damaged("it is a file of another kind".to_owned()));
         }

@@ -8,7 +8,7 @@
 //! A line is complete if it ends with a newline and its CRC-32 is correct. If a host ends while it appends a
 //! line, the file ends with the first part of this line. Any other error is damage.
 
-use std::{borrow::Cow, collections::BTreeMap, io::Write as _, time::SystemTime};
+use std::{collections::BTreeMap, time::SystemTime};
 
 use cluster_core::{Epoch, NodeName, Rfc3339};
 use serde::{Deserialize, Serialize};
@@ -32,15 +32,15 @@ pub(crate) struct StoreKey {
 
 /// First line of each file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct FileHeader<'a> {
+pub(super) struct FileHeader {
     pub(super) format: u32,
     pub(super) kind: FileKind,
-    pub(super) cluster: Cow<'a, str>,
+    pub(super) cluster: String,
     /// Name of the node in the configuration.
-    pub(super) node: Option<Cow<'a, str>>,
+    pub(super) node: Option<String>,
     /// The machine's boot ID when the file was created. A journal is only appended to during that boot.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) boot_id: Option<Cow<'a, str>>,
+    pub(super) boot_id: Option<String>,
     pub(super) epoch: Epoch,
     /// Revision of the snapshot, or the revision before the first event of the journal.
     pub(super) revision: u64,
@@ -49,7 +49,7 @@ pub(super) struct FileHeader<'a> {
     pub(super) members: u64,
     /// Fingerprint of each topology's source, only in a snapshot.
     #[serde(default)]
-    pub(super) sources: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
+    pub(super) sources: BTreeMap<String, String>,
     /// Whether the daemon is isolated, only in a snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) isolated: bool,
@@ -87,19 +87,8 @@ pub(super) struct Lines<'a> {
 
 /// Appends a record as one line.
 pub(super) fn write(buffer: &mut Vec<u8>, record: &impl Serialize) -> serde_json::Result<()> {
-    let start = buffer.len();
-    buffer.extend_from_slice(b"00000000 ");
-    let text = start + PREFIX_BYTES;
-    if let Err(error) = serde_json::to_writer(&mut *buffer, record) {
-        buffer.truncate(start);
-        return Err(error);
-    }
-    let checksum = crc32fast::hash(buffer.get(text..).unwrap_or_default());
-    if let Some(mut prefix) = buffer.get_mut(start..text) {
-        // Eight digits always fit.
-        let _written = write!(prefix, "{checksum:08x}");
-    }
-    buffer.push(b'\n');
+    let text = serde_json::to_string(record)?;
+    buffer.extend(format!("{:08x} {text}\n", crc32fast::hash(text.as_bytes())).into_bytes());
     Ok(())
 }
 

@@ -19,9 +19,6 @@ use super::{
 };
 use crate::{clock, io::atomic_file::atomic_write};
 
-/// Capacity that the buffer keeps between two writes.
-const BUFFER_BYTES_KEPT: usize = 64 << 10;
-
 /// State from before the restart, and the store for new events.
 #[derive(Debug)]
 pub(crate) struct RestoredState {
@@ -47,14 +44,10 @@ pub(super) struct Store {
     generations: Vec<Generation>,
     /// Greatest number of a generation so far.
     last_generation: u64,
-    epoch: Epoch,
-    /// Revision of the last event.
-    revision: u64,
     /// `None` after a failure, until the next generation starts.
     pub(super) journal: Option<File>,
     journal_events: u64,
     journal_bytes: u64,
-    buffer: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +81,7 @@ impl RestoredState {
         if history.is_some() {
             info!(members, revision, %epoch, "state restored");
         } else if !newer.is_empty() {
-            let help = "if this node drained or had attributes from run time, set them again";
+            let help = "if this node was drained or had attributes set at run time, set them again";
             warn!(directory = %path.display(), help, "saved state has a newer format; starting without it");
         } else if last_generation > 0 {
             warn!(members, revision, %epoch, "state restored, but later events are lost; starting a new epoch");
@@ -99,12 +92,9 @@ impl RestoredState {
             limits,
             generations: Vec::new(),
             last_generation,
-            epoch,
-            revision,
             journal: None,
             journal_events: 0,
             journal_bytes: 0,
-            buffer: Vec::new(),
         };
         let mut events = Vec::new();
         let mut tail = None;
@@ -150,18 +140,19 @@ impl Store {
         let Some(journal) = &mut self.journal else {
             return Err(io::Error::other("no journal is open"));
         };
-        let Some(last) = events.last() else { return Ok(()) };
-        self.buffer.clear();
-        for event in events {
-            record::write(&mut self.buffer, event)?;
+        if events.is_empty() {
+            return Ok(());
         }
-        let written = journal.write_all(&self.buffer).and_then(|()| journal.sync_data());
-        self.revision = last.revision;
+
+        let mut text = Vec::new();
+        for event in events {
+            record::write(&mut text, event)?;
+        }
         self.journal_events += events.len() as u64;
-        self.journal_bytes += self.buffer.len() as u64;
-        self.buffer.clear();
-        self.buffer.shrink_to(BUFFER_BYTES_KEPT);
-        written
+        self.journal_bytes += text.len() as u64;
+
+        journal.write_all(&text)?;
+        journal.sync_data()
     }
 
     /// Returns whether it is time for the next generation.
@@ -192,10 +183,10 @@ impl Store {
         let generation = Generation { number, after: Cursor { epoch, revision: snapshot.revision } };
         let written = self.write_generation(generation, snapshot, sources);
         let (journal, bytes) = written.inspect_err(|_| self.directory.remove(number))?;
-        (self.epoch, self.revision) = (epoch, snapshot.revision);
+
         (self.journal, self.journal_events, self.journal_bytes) = (Some(journal), 0, bytes);
         self.generations.push(generation);
-        self.remove_old();
+        self.remove_old(generation.after);
         Ok(())
     }
 
@@ -219,7 +210,7 @@ impl Store {
         text.clear();
         header.kind = FileKind::Snapshot;
         (header.members, header.isolated) = (snapshot.members.len() as u64, snapshot.is_isolated);
-        header.sources = sources.iter().map(|(name, source)| (name.as_str().into(), source.into())).collect();
+        header.sources = sources.iter().map(|(name, source)| (name.to_string(), source.clone())).collect();
         record::write(&mut text, &header)?;
         for member in snapshot.members.values() {
             record::write(&mut text, member)?;
@@ -229,13 +220,13 @@ impl Store {
     }
 
     /// Returns the first line of a journal.
-    fn header(&self, after: Cursor) -> FileHeader<'_> {
+    fn header(&self, after: Cursor) -> FileHeader {
         FileHeader {
             format: FORMAT,
             kind: FileKind::Journal,
-            cluster: (&*self.key.cluster).into(),
-            node: self.key.node.as_ref().map(|node| node.as_str().into()),
-            boot_id: self.key.boot_id.as_deref().map(Into::into),
+            cluster: self.key.cluster.clone(),
+            node: self.key.node.as_ref().map(ToString::to_string),
+            boot_id: self.key.boot_id.clone(),
             epoch: after.epoch,
             revision: after.revision,
             members: 0,
@@ -254,11 +245,11 @@ impl Store {
 
     /// Removes generations from before the retained events. The newest two always stay, in case a snapshot is
     /// damaged.
-    fn remove_old(&mut self) {
+    fn remove_old(&mut self, latest: Cursor) {
         let retention = u64::try_from(self.limits.retention_events_max).unwrap_or(u64::MAX);
-        let oldest = self.revision.saturating_sub(retention);
+        let oldest = latest.revision.saturating_sub(retention);
         while let [first, next, _, ..] = self.generations.as_slice()
-            && (next.after.epoch != self.epoch
+            && (next.after.epoch != latest.epoch
                 || next.after.revision <= oldest
                 || self.generations.len() > self.limits.generations_max)
         {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use self::trial::{Failure, Trial};
 use crate::{
     handle::Plugin as _,
-    inspect::{self, ExportId, InspectedPlugin, RejectReason, RejectedPlugin},
+    inspect::{self, ExportId, InspectedPlugin, RejectReason},
     isolation::ProcessConfig,
     loader,
     source::Source,
@@ -104,10 +104,10 @@ fn load(
 ) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
     let failure = |error: &dyn std::fmt::Display| (error.to_string(), "the daemon would reject this file");
     if loader::is_static_program() {
-        return Err(failure(&RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram }));
+        return Err(failure(&RejectReason::StaticProgram.at(path)));
     }
 
-    let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|error| failure(&error))?;
+    let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;
     let launcher =
         Launcher::new(program, Source::File(&inspected), ProcessConfig::default(), config, Vec::new());
     // Any other problem with the description is left for the next check to explain.

@@ -10,10 +10,7 @@ use cluster_sdk::{
     host::{Exit, ExitKind, Export, HostCallbacks, InstanceArgs, InstanceStatus, LogRecord, PluginError},
 };
 use serde_json::Value;
-use tokio::{
-    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
-    time::timeout,
-};
+use tokio::{sync::watch, time::timeout};
 use tracing::level_filters::LevelFilter;
 
 use crate::handle::Plugin;
@@ -27,14 +24,7 @@ const NODES_MAX: usize = 100_000;
 
 /// A strategy or connector to run on its own.
 #[derive(Debug)]
-#[non_exhaustive]
-pub struct DryRun {
-    kind: ExportKind,
-    name: String,
-    config: Value,
-    label: String,
-    local: LocalNode,
-}
+pub struct DryRun(InstanceArgs);
 
 /// What a strategy produced when it ran on its own.
 #[derive(Debug, Default)]
@@ -64,8 +54,10 @@ impl DryRun {
     /// the cluster name in `local`. `label` names the instance in the log.
     #[must_use]
     pub fn new(kind: ExportKind, name: &str, config: Value, label: &str, local: LocalNode) -> Self {
-        let local = local.with_present(false);
-        Self { kind, name: name.to_owned(), config, label: label.to_owned(), local }
+        let mut args = InstanceArgs::new(kind, name, config, label);
+        args.local = local.with_present(false);
+        args.log_level = LevelFilter::current();
+        Self(args)
     }
 
     /// Starts the strategy, waits until it reports nodes or a problem, and stops it.
@@ -73,25 +65,26 @@ impl DryRun {
     /// # Errors
     /// [`PluginError`] if the strategy cannot be started.
     pub async fn run(self, plugin: &dyn Plugin, within: Duration) -> Result<DryRunResult, PluginError> {
-        let (callbacks, mut events) = Callbacks::new(&self.label);
-        let instance = plugin.start(&self.start_request(None), Arc::new(callbacks))?;
-        let mut result = DryRunResult::default();
-        let collecting = async {
-            result.collect(&mut events, within, DryRunResult::is_conclusive).await;
+        let recorder = Recorder::new(&self.0);
+        let instance = plugin.start(&self.0, Arc::clone(&recorder) as _)?;
+
+        let discovering = async {
+            recorder.wait(within, DryRunResult::is_conclusive).await;
+
             // A strategy that listens may call itself healthy before all nodes have answered.
-            while result.discovered.as_ref().is_some_and(|it| it.completeness == Completeness::Partial) {
-                let before = result.node_count();
-                result.collect(&mut events, QUIET_TIME, |it| it.problem().is_some() || it.has_exited()).await;
-                if result.node_count() == before {
+            while let Some(before) = recorder.partial_count() {
+                recorder.wait(QUIET_TIME, DryRunResult::has_failed).await;
+                if recorder.partial_count() == Some(before) {
                     break;
                 }
             }
         };
-        let _timed_out = timeout(within, collecting).await;
+        let _timed_out = timeout(within, discovering).await;
+
+        // A reason or more nodes can still follow the first report.
         instance.stop(StopReason::Restart, STOP_WITHIN);
-        // A reason or more nodes can follow the first report.
-        result.collect(&mut events, STOP_WITHIN, DryRunResult::has_exited).await;
-        Ok(result)
+        recorder.wait(STOP_WITHIN, DryRunResult::has_exited).await;
+        Ok(recorder.take())
     }
 
     /// Runs the plugin's diagnosis, either for one node or for what all nodes need. Returns `None` if it has
@@ -100,26 +93,29 @@ impl DryRun {
     /// # Errors
     /// The reason why the diagnosis failed.
     pub async fn diagnose(
-        self,
+        mut self,
         plugin: &dyn Plugin,
         node: Option<&Node>,
         within: Duration,
     ) -> Result<Option<Vec<Check>>, String> {
         let exports = plugin.describe().map_err(|error| error.to_string())?;
-        let is_requested = |export: &Export| export.kind == self.kind && export.name == self.name;
+        let is_requested = |export: &Export| export.kind == self.0.kind && export.name == self.0.name;
         if !exports.iter().any(|export| is_requested(export) && export.diagnoses) {
             return Ok(None);
         }
-        let (callbacks, mut events) = Callbacks::new(&self.label);
-        let start = self.start_request(Some(DiagnosisContext::about(node)));
-        let instance = plugin.start(&start, Arc::new(callbacks)).map_err(|error| error.to_string())?;
-        let mut result = DryRunResult::default();
-        result.collect(&mut events, within, DryRunResult::has_exited).await;
-        let Some(exit) = result.exit.take() else {
+
+        self.0.diagnose = Some(DiagnosisContext::about(node));
+        let recorder = Recorder::new(&self.0);
+        let instance =
+            plugin.start(&self.0, Arc::clone(&recorder) as _).map_err(|error| error.to_string())?;
+        recorder.wait(within, DryRunResult::has_exited).await;
+        let Some(exit) = recorder.take().exit else {
             instance.stop(StopReason::Restart, STOP_WITHIN);
-            result.collect(&mut events, STOP_WITHIN, DryRunResult::has_exited).await;
+            recorder.wait(STOP_WITHIN, DryRunResult::has_exited).await;
             return Err(format!("no result within {} s", within.as_secs()));
         };
+
+        // A diagnosis returns its checks as JSON, in place of the exit reason.
         match (exit.kind, &exit.reason) {
             (ExitKind::Finished, Some(checks)) => {
                 let checks = serde_json::from_str(checks.message());
@@ -128,14 +124,6 @@ impl DryRun {
             (ExitKind::Finished, None) => Ok(Some(Vec::new())),
             _ => Err(exit.to_string()),
         }
-    }
-
-    fn start_request(self, diagnose: Option<DiagnosisContext>) -> InstanceArgs {
-        let mut start = InstanceArgs::new(self.kind, &self.name, self.config, &self.label);
-        start.local = self.local;
-        start.log_level = LevelFilter::current();
-        start.diagnose = diagnose;
-        start
     }
 }
 
@@ -164,41 +152,26 @@ impl DryRunResult {
         let has_nodes = |discovered: &Discovered| {
             discovered.completeness == Completeness::Complete || (is_healthy && !discovered.nodes.is_empty())
         };
-        self.discovered.as_ref().is_some_and(has_nodes) || self.problem().is_some() || self.has_exited()
+        self.discovered.as_ref().is_some_and(has_nodes) || self.has_failed()
     }
 
-    fn node_count(&self) -> usize {
-        self.discovered.as_ref().map_or(0, |discovered| discovered.nodes.len())
+    /// Whether the strategy has reported a problem or exited, so that waiting longer is pointless.
+    fn has_failed(&self) -> bool {
+        self.problem().is_some() || self.has_exited()
     }
 
     fn has_exited(&self) -> bool {
         self.exit.is_some()
     }
 
-    /// Applies events until the result is as wanted, or until the time is over.
-    async fn collect(
-        &mut self,
-        events: &mut UnboundedReceiver<DryRunEvent>,
-        within: Duration,
-        is_wanted: fn(&Self) -> bool,
-    ) {
-        let collecting = async {
-            while !is_wanted(self)
-                && let Some(event) = events.recv().await
-            {
-                self.apply(event);
-            }
-        };
-        let _timed_out = timeout(within, collecting).await;
-    }
-
-    fn apply(&mut self, event: DryRunEvent) {
-        match event {
-            DryRunEvent::Report(Report::Reset(view)) => {
+    fn apply(&mut self, report: Report) {
+        match report {
+            Report::Reset(view) => {
+                // A view of one part adds to the other parts. A view of everything replaces them.
                 if view.part.is_none() {
                     self.discovered = None;
                 }
-                let mut discovered = self.discovered.take().unwrap_or_else(|| Discovered {
+                let discovered = self.discovered.get_or_insert_with(|| Discovered {
                     completeness: Completeness::Complete,
                     ttl: view.ttl,
                     nodes: BTreeMap::new(),
@@ -207,9 +180,8 @@ impl DryRunResult {
                 if view.completeness == Completeness::Partial {
                     discovered.completeness = Completeness::Partial;
                 }
-                self.discovered = Some(discovered);
             }
-            DryRunEvent::Report(Report::Apply(changes)) => {
+            Report::Apply(changes) => {
                 if let Some(discovered) = &mut self.discovered {
                     discovered.ttl = changes.ttl.or(discovered.ttl);
                     discovered.nodes.extend(by_name(&changes.upserts));
@@ -219,8 +191,6 @@ impl DryRunResult {
                     });
                 }
             }
-            DryRunEvent::Status(status) => self.status = Some(status),
-            DryRunEvent::Exited(exit) => self.exit = Some(exit),
         }
     }
 }
@@ -229,34 +199,35 @@ fn by_name(nodes: &NodeList) -> impl Iterator<Item = (NodeName, Node)> {
     nodes.iter().filter_map(|record| record.to_node().ok()).map(|node| (node.name().clone(), node))
 }
 
-/// Sends the calls of the instance to the dry run.
-#[derive(Debug)]
-struct Callbacks {
+/// Collects the instance's calls into a result.
+struct Recorder {
     label: String,
-    events: UnboundedSender<DryRunEvent>,
+    result: watch::Sender<DryRunResult>,
 }
 
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a dry run has few events")]
-enum DryRunEvent {
-    Report(Report),
-    Status(InstanceStatus),
-    Exited(Exit),
-}
-
-impl Callbacks {
-    fn new(label: &str) -> (Self, UnboundedReceiver<DryRunEvent>) {
-        let (sender, receiver) = unbounded_channel();
-        (Self { label: label.to_owned(), events: sender }, receiver)
+impl Recorder {
+    fn new(args: &InstanceArgs) -> Arc<Self> {
+        Arc::new(Self { label: args.topology.clone(), result: watch::Sender::default() })
     }
 
-    fn send(&self, event: DryRunEvent) {
-        // The dry run has ended if there is no receiver.
-        self.events.send(event).unwrap_or_default();
+    /// Waits until the result is as wanted, or until the time is up.
+    async fn wait(&self, within: Duration, is_wanted: fn(&DryRunResult) -> bool) {
+        drop(timeout(within, self.result.subscribe().wait_for(is_wanted)).await);
+    }
+
+    /// Returns how many nodes have been found, if the result is partial.
+    fn partial_count(&self) -> Option<usize> {
+        let result = self.result.borrow();
+        let discovered = result.discovered.as_ref()?;
+        (discovered.completeness == Completeness::Partial).then_some(discovered.nodes.len())
+    }
+
+    fn take(&self) -> DryRunResult {
+        self.result.send_replace(DryRunResult::default())
     }
 }
 
-impl HostCallbacks for Callbacks {
+impl HostCallbacks for Recorder {
     fn log(&self, record: &LogRecord<'_>) {
         record.emit(&self.label);
     }
@@ -269,15 +240,15 @@ impl HostCallbacks for Callbacks {
         if nodes > NODES_MAX {
             return Err(ReportError::TooMany);
         }
-        self.send(DryRunEvent::Report(report));
+        self.result.send_modify(|result| result.apply(report));
         Ok(())
     }
 
     fn status(&self, status: InstanceStatus) {
-        self.send(DryRunEvent::Status(status));
+        self.result.send_modify(|result| result.status = Some(status));
     }
 
     fn exited(&self, exit: Exit) {
-        self.send(DryRunEvent::Exited(exit));
+        self.result.send_modify(|result| result.exit = Some(exit));
     }
 }

@@ -148,6 +148,7 @@ impl fmt::Debug for Variables {
 
 impl<'de> Deserialize<'de> for IsolationConfig {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // An untagged enum would hide which key of the table is wrong.
         struct Visitor;
         impl<'de> de::Visitor<'de> for Visitor {
             type Value = IsolationConfig;

@@ -20,7 +20,7 @@ use std::{
     os::fd::AsRawFd as _,
     path::Path,
     ptr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
 };
 
 use cluster_sdk::{
@@ -34,7 +34,7 @@ use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 
 use crate::{
     error::LoadError,
-    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
+    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
     platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
     private_copy::PrivateCopy,
     source::Source,
@@ -64,7 +64,7 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
 
     // Such a plugin can still run in its own process, which doesn't go through this function.
     if !plugin.manifest.unwinds {
-        return Err(RejectedPlugin { path: plugin.path.clone(), reason: RejectReason::PanicAborts }.into());
+        return Err(RejectReason::PanicAborts.at(&plugin.path).into());
     }
 
     // A loaded copy stays valid, even if its file has changed since.
@@ -94,12 +94,14 @@ pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadEr
 /// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
     let path = &checked.path;
-    let (copy, plugin) = match checked.content {
+
+    // A hash vouches for the content by itself. Without one, the permissions have to.
+    let copied = match checked.content {
         Some(_) => inspect::open_sealed_copy(path),
-        None => inspect::in_directory_of(path, |directory| {
-            inspect::inspect_copy(&directory.open_file(path)?, path)
-        }),
-    }?;
+        None => inspect::open_protected(path).and_then(|file| inspect::inspect_copy(&file, path)),
+    };
+    let (copy, plugin) = copied.map_err(|reason| reason.at(path))?;
+
     // This also catches a file that was written to while it was being copied.
     if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
         return Err(LoadError::Changed(path.clone()));
@@ -125,8 +127,8 @@ pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Resul
 
 /// Returns the plugins that this process has loaded from files.
 fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
-    static LOADED: OnceLock<Mutex<HashMap<CodeId, LoadedPlugin>>> = OnceLock::new();
-    LOADED.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner)
+    static LOADED: LazyLock<Mutex<HashMap<CodeId, LoadedPlugin>>> = LazyLock::new(Mutex::default);
+    LOADED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Loads a library through its file descriptor, as Linux allows.
@@ -140,13 +142,13 @@ fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library,
 
 /// Loads a library from a temporary copy, as macOS requires.
 fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    let rejected = |reason| RejectedPlugin { path: plugin.path.clone(), reason };
+    let rejected = |reason: RejectReason| reason.at(&plugin.path);
     let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX);
     let copy = copy.map_err(|error| rejected(RejectReason::NoSealedCopy(error)))?;
     let path = copy.path().canonicalize().map_err(|error| rejected(RejectReason::Unreadable(error)))?;
 
     // This also checks the directories above the copy, so that no other user can swap it.
-    inspect::open_file(&path).map_err(|error| rejected(error.reason))?;
+    inspect::inspect(&path).map_err(|error| rejected(error.reason))?;
     open_library(&path, plugin)
 }
 
@@ -154,9 +156,11 @@ fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadEr
     // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, the trust
     // policy has accepted it, and the configuration names it. Its code is trusted from here on.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
+
+    // The user has never heard of the copy, so name the original file instead.
     library.map_err(|error| LoadError::DynamicLoader {
         path: plugin.path.clone(),
-        message: cause(&error).replace(&display(path), &display(&plugin.path)),
+        message: cause(&error).replace(&*path.to_string_lossy(), &plugin.path.to_string_lossy()),
     })
 }
 
@@ -187,10 +191,6 @@ fn handshake_bytes(handshake: &Handshake) -> &[u8; HANDSHAKE_BYTES] {
 /// Returns the dynamic loader's message. `libloading` itself only names the function that failed.
 fn cause(error: &libloading::Error) -> String {
     error.source().map_or_else(|| error.to_string(), ToString::to_string)
-}
-
-fn display(path: &Path) -> String {
-    path.display().to_string()
 }
 
 #[cfg(test)]

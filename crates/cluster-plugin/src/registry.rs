@@ -258,7 +258,7 @@ impl PluginRegistry {
     /// [`RejectedPlugin`] if it would not be loaded.
     pub fn verify(&self, path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
         if self.is_static {
-            return Err(RejectedPlugin { path: path.to_owned(), reason: RejectReason::StaticProgram });
+            return Err(RejectReason::StaticProgram.at(path));
         }
         inspect(path)
     }
@@ -304,13 +304,13 @@ impl PluginRegistry {
     #[must_use]
     pub fn provides(&self, source: Source<'_>, kind: ExportKind, name: &str) -> bool {
         source.manifest().exports(kind, name)
-            && self.exporters(kind, name).into_iter().all(|other| precedence(other) <= precedence(source))
+            && self.exporters(kind, name).all(|other| precedence(other) <= precedence(source))
     }
 
     /// Returns the plugin whose strategy or connector of this name is overridden by another.
     #[must_use]
     pub fn replaced(&self, kind: ExportKind, name: &str) -> Option<Source<'_>> {
-        self.exporters(kind, name).into_iter().find(|source| !self.provides(*source, kind, name))
+        self.exporters(kind, name).find(|source| !self.provides(*source, kind, name))
     }
 
     /// Returns advice on getting a plugin, for a program that has no strategies at all.
@@ -363,8 +363,8 @@ impl PluginRegistry {
         self.program.as_deref()
     }
 
-    fn exporters(&self, kind: ExportKind, name: &str) -> Vec<Source<'_>> {
-        self.sources().filter(|source| source.manifest().exports(kind, name)).collect()
+    fn exporters(&self, kind: ExportKind, name: &str) -> impl Iterator<Item = Source<'_>> {
+        self.sources().filter(move |source| source.manifest().exports(kind, name))
     }
 
     /// Lists and checks the files from scratch, under the current pins.

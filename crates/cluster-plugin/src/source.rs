@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// A plugin that is linked into this program.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct BuiltinPlugin {
     /// Entry point of the plugin.
@@ -80,11 +80,5 @@ impl fmt::Display for Source<'_> {
             Self::File(plugin) => write!(f, "{}", plugin.path.display()),
             Self::Builtin(plugin) => write!(f, "the built-in {}", plugin.manifest.name),
         }
-    }
-}
-
-impl fmt::Debug for BuiltinPlugin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BuiltinPlugin").field("manifest", &self.manifest).finish_non_exhaustive()
     }
 }

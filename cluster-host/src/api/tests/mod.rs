@@ -16,7 +16,7 @@ use self::fake_host::{
     EPOCH, FakeHost, RETENTION, Server, bare_member, cursor, event, member, snapshot, topology,
 };
 use super::Limits;
-use crate::net::{ListenAddress, Socket};
+use crate::net::{BoxedStream, ListenAddress};
 
 #[path = "../../../../tests/e2e/harness/contract.rs"]
 pub(super) mod contract;
@@ -83,10 +83,10 @@ fn status(error: &ClientError) -> u16 {
 }
 
 /// Connects and sends the bytes, without reading.
-async fn connected(server: &Server, request: &str) -> Socket {
-    let mut socket = match &server.address {
-        ListenAddress::Unix(path) => Socket::Unix(UnixStream::connect(path).await.unwrap()),
-        ListenAddress::Tcp(address) => Socket::Tcp(TcpStream::connect(address).await.unwrap()),
+async fn connected(server: &Server, request: &str) -> BoxedStream {
+    let mut socket: BoxedStream = match &server.address {
+        ListenAddress::Unix(path) => Box::new(UnixStream::connect(path).await.unwrap()),
+        ListenAddress::Tcp(address) => Box::new(TcpStream::connect(address).await.unwrap()),
     };
     socket.write_all(request.as_bytes()).await.unwrap();
     socket

@@ -115,13 +115,6 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
     can_discover: false,
 };
 
-const CARGO: &str = include_str!("../../../templates/cargo.toml.template");
-const CLIPPY: &str = include_str!("../../../templates/clippy.toml.template");
-const GITIGNORE: &str = include_str!("../../../templates/gitignore.template");
-const RELEASE: &str = include_str!("../../../templates/release.sh");
-const WORKFLOW: &str = include_str!("../../../templates/release.yml");
-const README: &str = include_str!("../../../templates/README.md.template");
-
 /// Our own strategies and connectors, whether or not they're installed here. A test compares them with the reference.
 const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang_hosts exec file gossip http kubernetes \
                              kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
@@ -141,7 +134,11 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     create_directory(&directory).with_context(|| directory.display().to_string())?;
     let checkout = Sdk::of_checkout_around(&directory);
     // Without its own workspace, Cargo would search the project in the workspace of the checkout.
-    let manifest = if checkout.is_some() { format!("{CARGO}\n[workspace]\n") } else { CARGO.to_owned() };
+    let mut manifest = include_str!("../../../templates/cargo.toml.template").to_owned();
+    if checkout.is_some() {
+        manifest.push_str("\n[workspace]\n");
+    }
+
     let sdk = args.sdk.clone().or(checkout).unwrap_or_else(Sdk::of_this_version);
     let library = crate_name.replace('-', "_");
     let file = format!("lib{library}{DLL_SUFFIX}");
@@ -151,8 +148,12 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     } else {
         format!("cluster-host strategies {} --plugins plugins", args.name)
     };
+
+    // The SDK's path comes last, because it could contain any of the other placeholders.
     let values = [
-        ("@CRATE@", crate_name.as_str()),
+        ("newcomer", args.name.as_str()),
+        ("Newcomer", &args.name.type_name()),
+        ("@CRATE@", &crate_name),
         ("@FILE@", &file),
         ("@WORD@", kind.word),
         ("@WHAT@", kind.what),
@@ -161,21 +162,20 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         ("@TEST@", &test),
         ("@RUST@", env!("CARGO_PKG_RUST_VERSION")),
         ("@SDK@", &sdk.dependency()),
-        ("newcomer", args.name.as_str()),
-        ("Newcomer", &args.name.type_name()),
     ];
     for (name, template) in [
         ("Cargo.toml", manifest.as_str()),
-        ("clippy.toml", CLIPPY),
-        (".gitignore", GITIGNORE),
-        ("release.sh", RELEASE),
-        (".github/workflows/release.yml", WORKFLOW),
-        ("README.md", README),
+        ("clippy.toml", include_str!("../../../templates/clippy.toml.template")),
+        (".gitignore", include_str!("../../../templates/gitignore.template")),
+        ("release.sh", include_str!("../../../templates/release.sh")),
+        (".github/workflows/release.yml", include_str!("../../../templates/release.yml")),
+        ("README.md", include_str!("../../../templates/README.md.template")),
         ("cluster.toml", kind.cluster),
         ("src/lib.rs", kind.code),
         ("src/tests.rs", kind.tests),
     ] {
-        write(&directory.join(name), fill(template, &values).as_bytes())?;
+        let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
+        write(&directory.join(name), text.as_bytes())?;
     }
     // With this lock file, the project uses the same versions of dependencies as the SDK.
     if let Some(lock) = sdk.lock() {
@@ -200,22 +200,6 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         )?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Replaces the placeholders of a template with their values. Placeholders inside of values are not replaced.
-fn fill(template: &str, values: &[(&str, &str)]) -> String {
-    let (mut filled, mut rest) = (String::new(), template);
-    let next = |rest: &str| {
-        let found = values.iter().filter_map(|(name, value)| Some((rest.find(name)?, *name, *value)));
-        found.min_by_key(|(place, ..)| *place)
-    };
-    while let Some((place, name, value)) = next(rest) {
-        let (before, found) = rest.split_at(place);
-        filled.push_str(before);
-        filled.push_str(value);
-        rest = found.strip_prefix(name).unwrap_or_default();
-    }
-    filled + rest
 }
 
 fn ensure_free(directory: &Path) -> Result<()> {
@@ -254,15 +238,6 @@ impl KindArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn values_are_not_searched_for_placeholders() {
-        let values = [("@SDK@", "path = '/newcomer/@CRATE@'"), ("@CRATE@", "strategy-a"), ("newcomer", "a")];
-        assert_eq!(
-            fill("[@CRATE@] newcomer { @SDK@ } newcomer, @", &values),
-            "[strategy-a] a { path = '/newcomer/@CRATE@' } a, @"
-        );
-    }
 
     #[test]
     fn every_name_in_the_reference_counts_as_shipped() {

@@ -25,7 +25,7 @@ use super::{
     daemons::{DaemonArgs, LocalDaemon, entries, is_same_file},
     directory::registry,
     summary,
-    trial::Change,
+    trial::{Baseline, Change},
     without_path,
 };
 use crate::{
@@ -244,7 +244,7 @@ impl PluginStore {
             };
 
             let shown = file.display();
-            let mut problems = self.change.problems(daemon, file, true)?;
+            let mut problems = self.change.problems(daemon, file, Baseline::CurrentPlugins)?;
             if problems.is_empty() {
                 continue;
             }
@@ -253,7 +253,7 @@ impl PluginStore {
             if daemon.config == self.outgoing
                 && let Some(next) = &self.config_file
             {
-                problems = self.change.problems(daemon, next, false)?;
+                problems = self.change.problems(daemon, next, Baseline::Nothing)?;
             }
             ensure!(
                 problems.is_empty(),
@@ -425,7 +425,7 @@ fn unwritable(path: &Path, error: &io::Error) -> anyhow::Error {
     let help = match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space there",
         io::ErrorKind::PermissionDenied => "use sudo, or choose another directory with --plugins",
-        _ => "check that place",
+        _ => "check the path and its file system",
     };
     anyhow!("cannot write {}: {error}; {help}", path.display())
 }

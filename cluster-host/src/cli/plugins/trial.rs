@@ -20,16 +20,23 @@ pub(super) struct Change {
     pub(super) obsolete: Vec<PathBuf>,
 }
 
+/// Which problems are excused because they aren't the change's fault.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Baseline {
+    /// Those that the file already has. This process may lack the daemon's variables, files and other plugins, and a
+    /// file that needs two new plugins must allow them to be installed one after the other.
+    CurrentPlugins,
+    /// None at all.
+    Nothing,
+}
+
 impl Change {
     /// Returns the problems that a daemon would have with the config `file` after the change.
-    ///
-    /// With `only_new`, those that it already has don't count. This process may lack the daemon's variables, files and other plugins, and a file
-    /// that needs two new plugins must allow them to be installed one after the other.
     pub(super) fn problems(
         &self,
         daemon: &LocalDaemon,
         file: &Path,
-        only_new: bool,
+        baseline: Baseline,
     ) -> Result<Vec<Diagnostic>> {
         let unset = config::unset_variables(file, &|name| daemon.variable(name));
         let shown = file.display();
@@ -62,7 +69,7 @@ impl Change {
             print_error(&format_args!("warning: {shown}: {path} can't be validated without its variable"));
             found.retain(|problem| !problem.is_within(path));
         }
-        if only_new && !found.is_empty() {
+        if baseline == Baseline::CurrentPlugins && !found.is_empty() {
             let known = validate(&mut loaded, &now, &[])?;
             found.retain(|new| !known.iter().any(|old| old.path == new.path && old.message == new.message));
         }

@@ -19,10 +19,7 @@ use tokio::{net::TcpStream, task::spawn_blocking};
 use tracing::warn;
 use url::{Position, Url};
 
-use crate::{
-    config::CheckConfig,
-    net::{Socket, TlsClient},
-};
+use crate::{config::CheckConfig, net::TlsClient};
 
 /// How much of a response is read, and how many redirects are followed. Kubernetes probes have the same
 /// limits.
@@ -125,7 +122,7 @@ impl HttpCheck {
         stream.set_nodelay(true)?;
         let socket = match &mut self.tls {
             Some(tls) => tls.connect(url.host_str().unwrap_or_default(), stream).await?,
-            None => Socket::Tcp(stream),
+            None => Box::new(stream),
         };
 
         let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await?;

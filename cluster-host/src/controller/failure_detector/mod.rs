@@ -7,7 +7,6 @@ mod network;
 mod paths;
 mod seeds;
 mod socket;
-mod spare_socket;
 mod streams;
 
 use std::{

@@ -6,15 +6,10 @@ use std::{
 };
 
 use cluster_detector::{PORTS, Sessions};
-use socket2::{Domain, Socket, Type};
+use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
-use super::spare_socket::SpareSocket;
-
-/// Connections that the kernel accepts for a paused daemon.
-const BACKLOG: i32 = 1024;
-/// Requested size of the receive buffer. When a node starts, all members answer it at about the same time.
-const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+use crate::net::{bind_socket, bind_udp_and_tcp};
 
 #[derive(Debug)]
 pub(super) struct Sockets {
@@ -23,7 +18,11 @@ pub(super) struct Sockets {
     pub(super) address: SocketAddr,
     /// A second handle to the UDP socket, because tokio won't send until it has seen the socket become ready.
     sender: net::UdpSocket,
-    spare: SpareSocket,
+    /// A send-only socket for when the send buffer is full. It's replaced whenever it fills up too.
+    ///
+    /// Linux holds datagrams for a dead neighbor in the send buffer until ARP gives up after 3 s. About 250 of
+    /// them fill the buffer, and the socket then refuses datagrams for live machines as well.
+    spare: Option<Socket>,
 }
 
 impl Sockets {
@@ -46,15 +45,14 @@ impl Sockets {
     }
 
     fn bind_at(address: SocketAddr) -> io::Result<Self> {
-        let udp = open(address, Type::DGRAM)?;
-        // The kernel uses its own limit if that is lower, or refuses the request.
-        drop(udp.set_recv_buffer_size(RECEIVE_BUFFER_BYTES));
-        let tcp = open(address, Type::STREAM)?;
-        tcp.listen(BACKLOG)?;
-        let sender: net::UdpSocket = udp.try_clone()?.into();
-        let address = sender.local_addr()?;
-        let (udp, tcp) = (UdpSocket::from_std(udp.into())?, TcpListener::from_std(tcp.into())?);
-        Ok(Self { udp, tcp, address, sender, spare: SpareSocket::default() })
+        let (udp, tcp) = bind_udp_and_tcp(address)?;
+        Ok(Self {
+            address: udp.local_addr()?,
+            sender: udp.try_clone()?,
+            udp: UdpSocket::from_std(udp)?,
+            tcp: TcpListener::from_std(tcp)?,
+            spare: None,
+        })
     }
 
     /// Sends a datagram without blocking.
@@ -67,22 +65,21 @@ impl Sockets {
         match self.sender.send_to(&datagram, to) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 Sessions::mark_as_spare(&mut datagram);
-                self.spare.send(self.address.ip(), &datagram, to)
+                self.send_from_spare(&datagram, to).map(drop)
             }
             result => result.map(drop),
         }
     }
-}
 
-fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), kind, None)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
+    fn send_from_spare(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+        if let Some(spare) = &self.spare {
+            match spare.send_to(datagram, &to.into()) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+        }
+
+        let spare = bind_socket(SocketAddr::new(self.address.ip(), 0), Type::DGRAM)?;
+        self.spare.insert(spare).send_to(datagram, &to.into())
     }
-    // Closed connections of the previous start must not block the port. With UDP, the option would share the
-    // port.
-    socket.set_reuse_address(kind == Type::STREAM)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    Ok(socket)
 }

@@ -1,7 +1,5 @@
 //! The `exec` connector, which runs commands to connect and disconnect nodes.
 
-use std::fmt;
-
 use anyhow::Context as _;
 use cluster_sdk::{
     ConfigError, Connector, ConnectorContext, Environment, LocalNode, Node, NodeName, Outcome, Result,
@@ -54,6 +52,7 @@ pub struct ExecConfig {
 /// assert!(matches!(connect("other@127.0.0.1")?, OperationOutcome::Unreachable(_)));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[derive(Debug)]
 pub struct Exec {
     config: ExecConfig,
 }
@@ -117,12 +116,6 @@ impl Exec {
             Ok(()) => Outcome::Done,
             Err(error) => Outcome::Unreachable(error.into()),
         }
-    }
-}
-
-impl fmt::Debug for Exec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Exec").field("config", &self.config).finish()
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    fmt,
     io::{self, Write as _},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     thread,
@@ -56,6 +55,7 @@ pub struct StdioConfig {
 }
 
 /// The `stdio` connector.
+#[derive(Debug)]
 pub struct Stdio {
     config: StdioConfig,
     /// Keeps the connector registered.
@@ -279,11 +279,5 @@ impl From<OperationResult> for Outcome {
             (None, Some(reason)) => Self::Retained(Reason::new(reason)),
             (None, None) => Self::Done,
         }
-    }
-}
-
-impl fmt::Debug for Stdio {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stdio").field("config", &self.config).finish_non_exhaustive()
     }
 }

@@ -7,13 +7,13 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    fmt,
     io::{self, ErrorKind},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     rc::Rc,
     time::Duration,
 };
 
+use cluster_core::host_and_port;
 use cluster_sdk::{
     Check, ConfigDuration, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome,
     Result,
@@ -88,6 +88,7 @@ pub struct TcpConfig {
 /// assert!(!host.next_connection_change()?.up);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[derive(Debug)]
 pub struct Tcp {
     config: TcpConfig,
     ctx: ConnectorContext,
@@ -95,6 +96,7 @@ pub struct Tcp {
 }
 
 /// A connected node. Its task watches it until this is dropped.
+#[derive(Debug)]
 struct Connection {
     remote: SocketAddr,
     task: JoinHandle<()>,
@@ -213,23 +215,23 @@ impl TcpConfig {
         if candidates.is_empty() {
             candidates.push(node.name().host());
         }
-        let mut addresses = Vec::new();
-        let mut error = None;
-        for candidate in candidates.into_iter().take(ADDRESSES_MAX) {
-            match endpoint(candidate, self.port) {
-                Endpoint::Address(address) => addresses.push(address),
-                Endpoint::Name(host, port) => match lookup_host((host, port)).await {
-                    Ok(found) => addresses.extend(found),
-                    Err(cause) => error = Some(format!("{host} cannot be resolved: {cause}")),
-                },
-            }
-        }
+
         let mut distinct = Vec::new();
-        for address in addresses {
-            if !distinct.contains(&address) && distinct.len() < ADDRESSES_MAX {
-                distinct.push(address);
+        let mut error = None;
+        for (host, port) in candidates.into_iter().take(ADDRESSES_MAX).map(host_and_port) {
+            match lookup_host((host, port.unwrap_or(self.port))).await {
+                Ok(found) => {
+                    for address in found {
+                        if !distinct.contains(&address) && distinct.len() < ADDRESSES_MAX {
+                            distinct.push(address);
+                        }
+                    }
+                }
+                Err(cause) => error = Some(format!("{host} cannot be resolved: {cause}")),
             }
         }
+
+        // A failed lookup only matters if it leaves nothing to try.
         if distinct.is_empty() {
             return Err(error.unwrap_or_else(|| format!("{} has no address", node.name())));
         }
@@ -282,40 +284,9 @@ impl Tcp {
     }
 }
 
-impl fmt::Debug for Tcp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tcp")
-            .field("config", &self.config)
-            .field("connections", &self.connections.borrow().len())
-            .finish()
-    }
-}
-
 impl Drop for Connection {
     fn drop(&mut self) {
         self.task.abort();
-    }
-}
-
-/// Address of a node, as a strategy reports it.
-#[derive(Debug, PartialEq, Eq)]
-enum Endpoint<'a> {
-    Address(SocketAddr),
-    Name(&'a str, u16),
-}
-
-/// Parses `ip`, `ip:port`, `[ip]:port`, `host` or `host:port`.
-fn endpoint(text: &str, port: u16) -> Endpoint<'_> {
-    if let Ok(address) = text.parse() {
-        return Endpoint::Address(address);
-    }
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    if let Ok(ip) = bare.parse::<IpAddr>() {
-        return Endpoint::Address(SocketAddr::new(ip, port));
-    }
-    match text.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
-        Some((host, Ok(port))) => Endpoint::Name(host, port),
-        _ => Endpoint::Name(text, port),
     }
 }
 

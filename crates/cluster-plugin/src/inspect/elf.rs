@@ -6,7 +6,7 @@
 
 mod contents;
 
-use std::ops::Range;
+use std::{env::consts::ARCH, ops::Range};
 
 use object::{
     NativeEndian, ReadRef,
@@ -21,34 +21,19 @@ use super::{
 
 // `cluster-host` runs on 64-bit machines only.
 type Header = elf::FileHeader64<NativeEndian>;
-type Segment = <Header as object::read::elf::FileHeader>::ProgramHeader;
-type Section = <Header as object::read::elf::FileHeader>::SectionHeader;
+type Segment = elf::ProgramHeader64<NativeEndian>;
+type Section = elf::SectionHeader64<NativeEndian>;
 type Sections<'d, R> = object::read::elf::SectionTable<'d, Header, R>;
+const ENDIAN: NativeEndian = NativeEndian;
 
 /// An ELF file whose header tables are known to lie inside it.
 struct Image<'d, R: ReadRef<'d>> {
     data: R,
-    endian: NativeEndian,
     bytes: u64,
     segments: &'d [Segment],
     sections: Sections<'d, R>,
     dynamic: Vec<(DynamicTag, u64)>,
 }
-
-/// The processor of this machine, or `None` if its ELF number is not known here.
-const MACHINE: Option<elf::Machine> = if cfg!(target_arch = "x86_64") {
-    Some(elf::EM_X86_64)
-} else if cfg!(target_arch = "aarch64") {
-    Some(elf::EM_AARCH64)
-} else if cfg!(target_arch = "riscv64") {
-    Some(elf::EM_RISCV)
-} else if cfg!(target_arch = "powerpc64") {
-    Some(elf::EM_PPC64)
-} else if cfg!(target_arch = "s390x") {
-    Some(elf::EM_S390)
-} else {
-    None
-};
 
 /// Reads and checks a plugin file.
 pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectReason> {
@@ -78,13 +63,13 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
 /// Returns the newest `GLIBC_x.y` that a C library defines.
 pub(super) fn newest_glibc_defined<'d, R: ReadRef<'d>>(data: R) -> Option<GlibcVersion> {
     let image = Image::parse(data).ok()?;
-    let (versions, strings) = image.sections.gnu_verdef(image.endian, data).ok()??;
-    let strings = image.sections.strings(image.endian, data, strings).ok()?;
+    let (versions, strings) = image.sections.gnu_verdef(ENDIAN, data).ok()??;
+    let strings = image.sections.strings(ENDIAN, data, strings).ok()?;
     let mut newest = None;
     for definition in versions {
         let (_, mut names) = definition.ok()?;
         if let Some(name) = names.next().ok()? {
-            newest = newest.max(GlibcVersion::parse(name.name(image.endian, strings).ok()?));
+            newest = newest.max(GlibcVersion::parse(name.name(ENDIAN, strings).ok()?));
         }
     }
     newest
@@ -134,52 +119,43 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
 impl<'d, R: ReadRef<'d>> Image<'d, R> {
     fn parse(data: R) -> Result<Self, RejectReason> {
         let header = Header::parse(data).map_err(damaged)?;
-        let endian = header.endian().map_err(damaged)?;
+
         let bytes = data.len().map_err(|()| unreadable())?;
-        let machine = header.e_machine(endian);
-        if MACHINE.is_some_and(|ours| ours != machine) {
-            return Err(RejectReason::OtherArchitecture { theirs: machine_name(machine) });
+        let theirs = machine_name(header.e_machine(ENDIAN));
+        if theirs != ARCH {
+            return Err(RejectReason::OtherArchitecture { theirs });
         }
-        for (part, start, count, size) in [
-            (
-                "the program header table",
-                header.e_phoff(endian),
-                header.e_phnum(endian),
-                size_of::<Segment>(),
-            ),
-            (
-                "the section header table",
-                header.e_shoff(endian),
-                header.e_shnum(endian),
-                size_of::<Section>(),
-            ),
-        ] {
-            check_inside(part, start, u64::from(count).saturating_mul(size as u64), bytes)?;
-        }
-        let segments = header.program_headers(endian, data).map_err(damaged)?;
-        let sections = header.sections(endian, data).map_err(damaged)?;
+
+        // `object` would reject these too, but without saying that the file is cut off.
+        let segments_bytes = u64::from(header.e_phnum(ENDIAN)) * size_of::<Segment>() as u64;
+        check_inside("the program header table", header.e_phoff(ENDIAN), segments_bytes, bytes)?;
+        let sections_bytes = u64::from(header.e_shnum(ENDIAN)) * size_of::<Section>() as u64;
+        check_inside("the section header table", header.e_shoff(ENDIAN), sections_bytes, bytes)?;
+
+        let segments = header.program_headers(ENDIAN, data).map_err(damaged)?;
+        let sections = header.sections(ENDIAN, data).map_err(damaged)?;
         if sections.is_empty() {
             return Err(RejectReason::Damaged("there are no section headers".to_owned()));
         }
 
-        let dynamic = sections.dynamic(endian, data).map_err(damaged)?;
+        let dynamic = sections.dynamic(ENDIAN, data).map_err(damaged)?;
         let dynamic = dynamic
             .iter()
             .flat_map(|(entries, _)| entries.iter())
-            .map(|entry| (entry.d_tag(endian), entry.val(endian)))
+            .map(|entry| (entry.d_tag(ENDIAN), entry.val(ENDIAN)))
             .take_while(|(tag, _)| *tag != elf::DT_NULL)
             .collect();
-        Ok(Self { data, endian, bytes, segments, sections, dynamic })
+        Ok(Self { data, bytes, segments, sections, dynamic })
     }
 
     /// Checks that the mapped segments are inside the file.
     fn check_segments(&self) -> Result<(), RejectReason> {
         for segment in self.segments {
-            let (start, size) = segment.file_range(self.endian);
+            let (start, size) = segment.file_range(ENDIAN);
             check_inside("a segment", start, size, self.bytes)?;
-            let memory = segment.p_memsz(self.endian);
-            let is_loaded = segment.p_type(self.endian) == elf::PT_LOAD;
-            if is_loaded && (memory < size || segment.p_vaddr(self.endian).checked_add(memory).is_none()) {
+            let memory = segment.p_memsz(ENDIAN);
+            let is_loaded = segment.p_type(ENDIAN) == elf::PT_LOAD;
+            if is_loaded && (memory < size || segment.p_vaddr(ENDIAN).checked_add(memory).is_none()) {
                 return Err(RejectReason::Damaged("a segment has an impossible size".to_owned()));
             }
         }
@@ -190,7 +166,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// truncation.
     fn check_sections(&self) -> Result<(), RejectReason> {
         for section in self.sections.iter() {
-            if let Some((start, size)) = section.file_range(self.endian) {
+            if let Some((start, size)) = section.file_range(ENDIAN) {
                 check_inside("a section", start, size, self.bytes)?;
             }
         }
@@ -203,7 +179,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         // A position-independent executable has the same type as a library, and only this flag tells them
         // apart.
         let is_executable = self.dynamic(elf::DT_FLAGS_1).is_some_and(|flags| flags & elf::DF_1_PIE.0 != 0);
-        Err(RejectReason::NotSharedLibrary(match header.e_type(self.endian) {
+        Err(RejectReason::NotSharedLibrary(match header.e_type(ENDIAN) {
             elf::ET_DYN if !is_executable => return Ok(()),
             elf::ET_DYN | elf::ET_EXEC => "an executable",
             elf::ET_REL => "an object file",
@@ -216,10 +192,10 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     fn check_dynamic(&self) -> Result<(), RejectReason> {
         // The loader finds the table through the segment, and we read it through the section, so they must be
         // the same one.
-        let segment = self.segments.iter().find(|segment| segment.p_type(self.endian) == elf::PT_DYNAMIC);
-        let start = segment.map(|segment| segment.p_offset(self.endian));
-        let section = self.sections.iter().find(|section| section.sh_type(self.endian) == elf::SHT_DYNAMIC);
-        if start.is_none() || start != section.map(|section| section.sh_offset(self.endian)) {
+        let segment = self.segments.iter().find(|segment| segment.p_type(ENDIAN) == elf::PT_DYNAMIC);
+        let start = segment.map(|segment| segment.p_offset(ENDIAN));
+        let section = self.sections.iter().find(|section| section.sh_type(ENDIAN) == elf::SHT_DYNAMIC);
+        if start.is_none() || start != section.map(|section| section.sh_offset(ENDIAN)) {
             return Err(RejectReason::Damaged("there is no dynamic table, or there are two".to_owned()));
         }
 
@@ -259,11 +235,11 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns where in the file the bytes at a virtual address are.
     fn file_range(&self, address: u64, size: u64) -> Option<Range<u64>> {
         self.segments.iter().find_map(|segment| {
-            if segment.p_type(self.endian) != elf::PT_LOAD {
+            if segment.p_type(ENDIAN) != elf::PT_LOAD {
                 return None;
             }
-            let (start, file_bytes) = segment.file_range(self.endian);
-            let offset = address.checked_sub(segment.p_vaddr(self.endian))?;
+            let (start, file_bytes) = segment.file_range(ENDIAN);
+            let offset = address.checked_sub(segment.p_vaddr(ENDIAN))?;
             if offset.checked_add(size)? > file_bytes {
                 return None;
             }
@@ -273,13 +249,13 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     }
 }
 
+/// Returns a processor's name as [`ARCH`] spells it.
 fn machine_name(machine: elf::Machine) -> String {
     let name = match machine {
         elf::EM_X86_64 => "x86_64",
         elf::EM_AARCH64 => "aarch64",
-        elf::EM_386 => "x86",
-        elf::EM_ARM => "arm",
-        elf::EM_RISCV => "riscv",
+        elf::EM_LOONGARCH => "loongarch64",
+        elf::EM_RISCV => "riscv64",
         elf::EM_PPC64 => "powerpc64",
         elf::EM_S390 => "s390x",
         elf::Machine(other) => return format!("processor {other}"),

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR};
+use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR, TARGET};
 
 use super::{ExportId, GlibcVersion};
 use crate::platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE};
@@ -163,12 +163,10 @@ pub enum RejectReason {
     #[error("has no valid handshake: {0}")]
     InvalidHandshake(String),
     /// The target triple differs, for example musl instead of glibc.
-    #[error("built for {theirs}, but cluster-host for {ours}")]
+    #[error("built for {theirs}, but cluster-host for {TARGET}")]
     OtherTarget {
         /// Target triple of the plugin.
         theirs: String,
-        /// Target triple of this program.
-        ours: String,
     },
     /// The function tables have an unknown format.
     #[error("has interface {0}, which this version of cluster-host does not know")]
@@ -215,6 +213,11 @@ impl std::error::Error for RejectedPlugin {
 }
 
 impl RejectReason {
+    /// Attaches the path of the file that this is about.
+    pub(crate) fn at(self, path: &Path) -> RejectedPlugin {
+        RejectedPlugin { path: path.to_owned(), reason: self }
+    }
+
     /// Returns the fix for a file with this path, if there is a known one.
     #[must_use]
     pub fn help(&self, file: &Path) -> Option<String> {

@@ -2,15 +2,10 @@
 
 use std::{fs, fs::File, path::Path, sync::OnceLock};
 
-use cluster_sdk::abi::handshake::{CPU_FEATURES, TARGET};
+use cluster_sdk::abi::handshake::CPU_FEATURES;
 use object::ReadCache;
 
 use super::{GlibcVersion, elf};
-
-/// Returns the target triple that this program was built for.
-pub(super) fn target() -> &'static str {
-    TARGET
-}
 
 /// Returns the version of glibc that this process uses, or `None` with another C library.
 ///

@@ -26,7 +26,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_sdk::abi::handshake::HANDSHAKE_BYTES;
+use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, TARGET};
 use object::{ReadCache, ReadRef};
 use rustix::{
     fs::{AtFlags, Mode, OFlags, fstat, open, openat, stat, statat},
@@ -136,21 +136,17 @@ pub struct FileId {
 /// # Errors
 /// [`RejectedPlugin`] with the first reason that was found.
 pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    open_file(path).map(|(_, plugin)| plugin)
+    let inspected = open_protected(path).and_then(|file| inspect_open_file(&file, path));
+    inspected.map_err(|reason| reason.at(path))
 }
 
-/// Checks a file like [`inspect`], and computes the hash of its content.
+/// Checks a file like [`inspect`], and also hashes its content.
 ///
-/// The result holds on to the sealed copy that was hashed. Loading the plugin uses that copy, and not the file.
-///
-/// # Errors
-/// As [`inspect`].
-pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    in_directory_of(path, |directory| {
-        let (copy, mut plugin) = inspect_hashed_copy(&directory.open_file(path)?, path)?;
-        plugin.copy = Some(shared_copy(plugin.code_id(), || Ok::<_, RejectReason>(copy))?);
-        Ok(plugin)
-    })
+/// The result holds on to the sealed copy that was hashed. Loading the plugin uses that copy, not the file.
+pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectReason> {
+    let (copy, mut plugin) = inspect_hashed_copy(&open_protected(path)?, path)?;
+    plugin.copy = Some(shared_copy(plugin.code_id(), || Ok::<_, RejectReason>(copy))?);
+    Ok(plugin)
 }
 
 /// Checks and hashes a file's content, regardless of its owner and mode. Follows symbolic links.
@@ -158,29 +154,19 @@ pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectedP
 /// # Errors
 /// As [`inspect`].
 pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    open_sealed_copy(path).map(|(_, plugin)| plugin)
-}
-
-/// Checks a file and returns it open, so that the checked file is the one that is loaded.
-pub(crate) fn open_file(path: &Path) -> Result<(File, InspectedPlugin), RejectedPlugin> {
-    in_directory_of(path, |directory| {
-        let file = directory.open_file(path)?;
-        let plugin = inspect_open_file(&file, path)?;
-        Ok((file, plugin))
-    })
+    open_sealed_copy(path).map(|(_, plugin)| plugin).map_err(|reason| reason.at(path))
 }
 
 /// Makes a copy that no process can change, and checks that. Another user may have written the file, so the
 /// caller must compare the hash.
-pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectedPlugin> {
-    let copy = || {
-        // Opening a device or a FIFO can have effects.
-        permissions::check_type(&stat(path).map_err(unreadable)?)?;
-        let file = open(path, READ_FLAGS, Mode::empty()).map_err(unreadable)?;
-        permissions::check_type(&fstat(&file).map_err(unreadable)?)?;
-        inspect_hashed_copy(&file.into(), path)
-    };
-    copy().map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })
+pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
+    // Check before opening, because opening a device or a FIFO can have side effects. Check again afterwards, in
+    // case the file was swapped in between.
+    permissions::check_type(&stat(path).map_err(unreadable)?)?;
+    let file = open(path, READ_FLAGS, Mode::empty()).map_err(unreadable)?;
+    permissions::check_type(&fstat(&file).map_err(unreadable)?)?;
+
+    inspect_hashed_copy(&file.into(), path)
 }
 
 /// Like [`inspect_copy`], but adds the hash. The returned copy is rewound.
@@ -190,50 +176,30 @@ fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugi
     Ok((copy, plugin))
 }
 
-/// Checks the directory of a file and all directories above, then calls `inspect`.
-pub(crate) fn in_directory_of<T>(
-    path: &Path,
-    inspect: impl FnOnce(&ProtectedDirectory) -> Result<T, RejectReason>,
-) -> Result<T, RejectedPlugin> {
-    let directory = match path.parent() {
+/// Opens a file, provided that only root and the daemon's user can change it or any directory above it.
+pub(crate) fn open_protected(path: &Path) -> Result<File, RejectReason> {
+    let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    ProtectedDirectory::open(directory)
-        .and_then(|directory| inspect(&directory))
-        .map_err(|reason| RejectedPlugin { path: path.to_owned(), reason })
-}
+    let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let directory = open(permissions::check_directory(parent)?, flags, Mode::empty()).map_err(unreadable)?;
+    let name = path
+        .file_name()
+        .ok_or_else(|| RejectReason::Unreadable(std::io::Error::other("the path has no file name")))?;
 
-/// An open directory in which only root and the daemon's user can replace files.
-#[derive(Debug)]
-pub(crate) struct ProtectedDirectory(File);
+    // Check before opening, because opening a device or a FIFO can have side effects.
+    let stat = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).map_err(unreadable)?;
+    permissions::check_file(&stat).map_err(|reason| with_target(reason, path))?;
 
-impl ProtectedDirectory {
-    /// Checks a directory and all directories above, and opens it.
-    pub(crate) fn open(path: &Path) -> Result<Self, RejectReason> {
-        let path = permissions::check_directory(path)?;
-        let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let directory = open(&path, flags, Mode::empty()).map_err(unreadable)?;
-        Ok(Self(directory.into()))
-    }
-
-    /// Opens a file of the directory if only root and the daemon's user can write to it.
-    pub(crate) fn open_file(&self, path: &Path) -> Result<File, RejectReason> {
-        let name = path
-            .file_name()
-            .ok_or_else(|| RejectReason::Unreadable(std::io::Error::other("the path has no file name")))?;
-        // The file is checked before it is opened, because opening a device or a FIFO can have effects.
-        let stat = statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW).map_err(unreadable)?;
-        permissions::check_file(&stat).map_err(|reason| with_target(reason, path))?;
-        let file = match openat(&self.0, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
-            Ok(file) => file,
-            Err(Errno::LOOP) => return Err(with_target(RejectReason::Symlink { target: None }, path)),
-            Err(error) => return Err(unreadable(error)),
-        };
-        let stat = fstat(&file).map_err(unreadable)?;
-        permissions::check_file(&stat)?;
-        Ok(file.into())
-    }
+    // The file may have been swapped since, so check what was actually opened too.
+    let file = match openat(&directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
+        Ok(file) => file,
+        Err(Errno::LOOP) => return Err(RejectReason::Symlink { target: path.canonicalize().ok() }),
+        Err(error) => return Err(unreadable(error)),
+    };
+    permissions::check_file(&fstat(&file).map_err(unreadable)?)?;
+    Ok(file.into())
 }
 
 /// Copies an open file so that no process can change it, and checks the copy.
@@ -280,9 +246,8 @@ fn parse_library<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginMa
 
 /// Checks that the plugin can run on this machine and in this program.
 fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>) -> Result<(), RejectReason> {
-    let ours = machine::target();
-    if manifest.target != ours {
-        return Err(RejectReason::OtherTarget { theirs: manifest.target.clone(), ours: ours.to_owned() });
+    if manifest.target != TARGET {
+        return Err(RejectReason::OtherTarget { theirs: manifest.target.clone() });
     }
     if let (Some(needed), Some(have)) = (glibc_needed, machine::glibc())
         && needed > have

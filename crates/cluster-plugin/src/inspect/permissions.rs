@@ -1,10 +1,9 @@
 //! Checks that only root and the daemon's user can change a plugin file.
 
 use std::{
-    fs, io,
+    fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::OnceLock,
 };
 
 use rustix::{
@@ -103,14 +102,8 @@ fn is_private_group(metadata: &fs::Metadata, euid: u32) -> bool {
 /// Whether the machine's root user has no ID in this user namespace. Its directories then appear to belong to
 /// [`OVERFLOW_UID`].
 fn is_root_outside_namespace() -> bool {
-    static IS_OUTSIDE: OnceLock<bool> = OnceLock::new();
-    *IS_OUTSIDE.get_or_init(|| {
-        let is_outside = || -> io::Result<bool> {
-            let map = fs::read_to_string("/proc/self/uid_map")?;
-            Ok(id_outside(&map, OVERFLOW_UID).is_none() && fs::metadata("/")?.uid() == OVERFLOW_UID)
-        };
-        is_outside().unwrap_or(false)
-    })
+    fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| id_outside(&map, OVERFLOW_UID).is_none())
+        && fs::metadata("/").is_ok_and(|root| root.uid() == OVERFLOW_UID)
 }
 
 /// Translates a user or group ID to its value outside the user namespace. Each line of `map` has the first ID

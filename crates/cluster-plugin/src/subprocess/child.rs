@@ -8,14 +8,13 @@ use std::{
     process::ExitCode,
     sync::Arc,
     thread,
-    time::Duration,
 };
 
 use cluster_sdk::{
     LocalNode, Operation, StopReason,
     abi::{
         PluginEntry,
-        table::{Code, OutcomeCode, StopCode},
+        table::{OutcomeCode, StopCode},
     },
     host::{Call, LoadedPlugin, PluginError, RawHostCalls as _, ReasonBytes, RunningInstance},
 };
@@ -24,20 +23,15 @@ use rustix::{
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg},
     process::{Signal, getpid, kill_process, kill_process_group},
 };
-use serde::de::DeserializeOwned;
 
 use super::{
     frame::{FrameReader, TO_PLUGIN_BYTES_MAX},
     host_proxy::HostProxy,
     inherited_fds,
-    message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
+    message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, parse_json, to_json},
     sandbox,
 };
-use crate::{
-    inspect::{RejectedPlugin, inspect_open_file},
-    loader::load_open_file,
-    platform,
-};
+use crate::{inspect::inspect_open_file, loader::load_open_file, platform};
 
 /// The stack size for the thread that waits for the daemon to exit.
 const WATCHER_STACK_BYTES: usize = 64 * 1024;
@@ -130,8 +124,7 @@ fn load(
     let failed = |error: &dyn std::fmt::Display| PluginError::Unknown(error.to_string());
     match (plugin, file) {
         (PluginId::File(path), Some(file)) => {
-            let plugin = inspect_open_file(&file, path)
-                .map_err(|reason| failed(&RejectedPlugin { path: path.clone(), reason }))?;
+            let plugin = inspect_open_file(&file, path).map_err(|reason| failed(&reason.at(path)))?;
             load_open_file(file.into(), &plugin).map_err(|error| failed(&error))
         }
         (PluginId::File(_), None) => Err(failed(&"bug: no plugin file was attached to the first message")),
@@ -183,19 +176,18 @@ impl PluginProcess {
                 self.host.respond(started);
             }
             ToPlugin::Update(local) => {
-                if let (Some(instance), Ok(local)) = (&self.instance, parse::<LocalNode>(local)) {
+                if let (Some(instance), Ok(local)) = (&self.instance, parse_json::<LocalNode>(local)) {
                     instance.update(&local);
                 }
             }
-            ToPlugin::Stop { reason, deadline_ms } => {
-                let is_restart = reason == StopCode::RESTART;
-                let reason = if is_restart { StopReason::Restart } else { StopReason::Leave };
+            ToPlugin::Stop { reason, within } => {
+                let reason =
+                    if reason == StopCode::RESTART { StopReason::Restart } else { StopReason::Leave };
                 if let Some(instance) = &self.instance {
-                    instance.stop(reason, Duration::from_millis(deadline_ms));
+                    instance.stop(reason, within);
                 }
             }
-            ToPlugin::Submit { op, kind, deadline_ms, record } => {
-                let within = Duration::from_millis(deadline_ms);
+            ToPlugin::Submit { op, kind, within, record } => {
                 let is_accepted = match (&self.instance, Operation::decode(kind, record)) {
                     (Some(instance), Some(operation)) => instance.submit(op, &operation, within).is_ok(),
                     _ => false,
@@ -225,20 +217,15 @@ impl PluginProcess {
     }
 
     fn validate(&self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let ValidateRequest { kind, name, config, local } = parse(request)?;
+        let ValidateRequest { kind, name, config, local } = parse_json(request)?;
         Ok(to_json(&self.plugin()?.validate(kind, &name, &config, &local)?))
     }
 
     fn start(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let request: StartRequest = parse(request)?;
+        let request: StartRequest = parse_json(request)?;
         let keep_alive = request.keep_alive;
         let host = Arc::clone(&self.host);
         self.instance = Some(self.plugin()?.start_with(&request.into_start(), Some(keep_alive), host)?);
         Ok(Vec::new())
     }
-}
-
-fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, PluginError> {
-    serde_json::from_slice(json)
-        .map_err(|error| PluginError::Protocol { code: Code::MALFORMED.0, text: error.to_string() })
 }

@@ -1,8 +1,6 @@
 //! Frames the messages on the socket: a four-byte little-endian length, followed by the message in `postcard`
 //! format.
 
-use std::ops::Range;
-
 use serde::{Deserialize, Serialize};
 
 /// The largest message to the daemon.
@@ -53,17 +51,6 @@ impl FrameReader {
 
     /// Returns the next message, or `None` until it is complete.
     pub(super) fn next_message<'a, M: Deserialize<'a>>(&'a mut self) -> Result<Option<M>, FrameError> {
-        let Some(range) = self.next_range()? else {
-            return Ok(None);
-        };
-        let bytes = self.buffer.get(range).unwrap_or_default();
-        match postcard::take_from_bytes(bytes)? {
-            (message, []) => Ok(Some(message)),
-            (_, extra) => Err(FrameError::ExtraBytes(extra.len())),
-        }
-    }
-
-    fn next_range(&mut self) -> Result<Option<Range<usize>>, FrameError> {
         let received = self.buffer.get(self.start..).unwrap_or_default();
         let Some((length, rest)) = received.split_first_chunk::<4>() else {
             return Ok(None);
@@ -72,33 +59,24 @@ impl FrameReader {
         if bytes > self.message_bytes_max {
             return Err(FrameError::TooLarge { bytes, bytes_max: self.message_bytes_max });
         }
-        if rest.len() < bytes {
+        let Some(body) = rest.get(..bytes) else {
             return Ok(None);
-        }
-        let start = self.start.saturating_add(length.len());
-        self.start = start.saturating_add(bytes);
-        Ok(Some(start..self.start))
-    }
-}
+        };
 
-/// Appends a message to a buffer.
-pub(super) fn write_frame<M: Serialize>(message: &M, buffer: &mut Vec<u8>) {
-    let start = buffer.len();
-    buffer.extend([0; 4]);
-    // Writing to memory cannot fail.
-    drop(postcard::to_io(message, &mut *buffer));
-    // The reader rejects a message with this length.
-    let bytes = u32::try_from(buffer.len().saturating_sub(start).saturating_sub(4)).unwrap_or(u32::MAX);
-    if let Some(length) = buffer.get_mut(start..).and_then(<[u8]>::first_chunk_mut::<4>) {
-        *length = bytes.to_le_bytes();
+        self.start += length.len() + bytes;
+        match postcard::take_from_bytes(body)? {
+            (message, []) => Ok(Some(message)),
+            (_, extra) => Err(FrameError::ExtraBytes(extra.len())),
+        }
     }
 }
 
 /// Returns a message as a frame.
 pub(super) fn to_frame<M: Serialize>(message: &M) -> Vec<u8> {
-    let mut frame = Vec::new();
-    write_frame(message, &mut frame);
-    frame
+    // Our messages always serialize, and the reader rejects one that's too long for its length field.
+    let body = postcard::to_stdvec(message).unwrap_or_default();
+    let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
+    [&length.to_le_bytes(), &*body].concat()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Forwards an instance's calls to the daemon. This runs in the plugin process.
 
 use std::{
-    io::{self, Write as _},
+    io::{BufWriter, Write as _},
     os::unix::net::UnixStream,
     sync::{
         Mutex, MutexGuard, PoisonError,
@@ -16,7 +16,7 @@ use cluster_sdk::{
 };
 
 use super::{
-    frame::{TO_HOST_BYTES_MAX, write_frame},
+    frame::{TO_HOST_BYTES_MAX, to_frame},
     message::ToHost,
 };
 
@@ -28,24 +28,18 @@ const BUFFERED_BYTES_MAX: usize = 32 * 1024;
 /// The socket to the daemon, shared by all of the plugin's threads.
 #[derive(Debug)]
 pub(super) struct HostProxy {
-    writer: Mutex<Writer>,
+    socket: Mutex<BufWriter<UnixStream>>,
     /// The daemon's verdicts on reports. They aren't numbered, so the lock is held for a whole commit.
     commits: Mutex<mpsc::Receiver<Code>>,
     commit_results: mpsc::Sender<Code>,
     has_exited: AtomicBool,
 }
 
-#[derive(Debug)]
-struct Writer {
-    socket: UnixStream,
-    buffer: Vec<u8>,
-}
-
 impl HostProxy {
     pub(super) fn new(socket: UnixStream) -> Self {
         let (commit_results, commits) = mpsc::channel();
         Self {
-            writer: Mutex::new(Writer { socket, buffer: Vec::new() }),
+            socket: Mutex::new(BufWriter::with_capacity(BUFFERED_BYTES_MAX, socket)),
             commits: Mutex::new(commits),
             commit_results,
             has_exited: AtomicBool::new(false),
@@ -79,7 +73,22 @@ impl HostProxy {
     /// Sends a message, blocking while the socket is full. Errors are ignored: if the daemon has exited,
     /// another thread kills this process.
     fn send(&self, message: &ToHost<'_>) {
-        lock(&self.writer).send(message).unwrap_or_default();
+        // The parts of a report go out together with its commit.
+        let has_more = matches!(
+            message,
+            ToHost::Call(
+                Call::ReportBegin { .. }
+                    | Call::ReportChunk { .. }
+                    | Call::ConnectionsBegin { .. }
+                    | Call::ConnectionsChunk { .. }
+            )
+        );
+
+        let mut socket = lock(&self.socket);
+        drop(socket.write_all(&to_frame(message)));
+        if !has_more {
+            drop(socket.flush());
+        }
     }
 }
 
@@ -106,59 +115,33 @@ impl RawHostCalls for HostProxy {
     }
 }
 
-impl Writer {
-    /// Sends a message. The parts of a report are sent together.
-    fn send(&mut self, message: &ToHost<'_>) -> io::Result<()> {
-        write_frame(message, &mut self.buffer);
-        let has_more = matches!(
-            message,
-            ToHost::Call(
-                Call::ReportBegin { .. }
-                    | Call::ReportChunk { .. }
-                    | Call::ConnectionsBegin { .. }
-                    | Call::ConnectionsChunk { .. }
-            )
-        );
-        if has_more && self.buffer.len() < BUFFERED_BYTES_MAX {
-            return Ok(());
+/// Shortens a call's strings, so that it fits in a message.
+fn truncated(mut call: Call<'_>) -> Call<'_> {
+    match &mut call {
+        Call::Log { target, message, .. } => {
+            truncate(target);
+            truncate(message);
         }
-        let sent = self.socket.write_all(&self.buffer);
-        self.buffer.clear();
-        self.buffer.shrink_to(BUFFERED_BYTES_MAX);
-        sent
+        // Truncated counters are no longer valid JSON, so the daemon ignores them.
+        Call::Status { reason, counters: other, .. } | Call::Connection { reason, node: other, .. } => {
+            truncate_reason(reason);
+            truncate(other);
+        }
+        Call::Completed { reason, .. } | Call::Availability { reason, .. } | Call::Exited { reason, .. } => {
+            truncate_reason(reason);
+        }
+        _ => {}
     }
+    call
 }
 
-/// Shortens the strings of a call, so that it is not larger than a message can be.
-fn truncated(call: Call<'_>) -> Call<'_> {
-    match call {
-        Call::Log { level, target, message } => {
-            Call::Log { level, target: truncate(target), message: truncate(message) }
-        }
-        Call::Status { health, reason, counters } => {
-            // Counters that are too large are invalid JSON then, and are ignored.
-            Call::Status { health, reason: truncate_reason(reason), counters: truncate(counters) }
-        }
-        Call::Completed { op, outcome, reason } => {
-            Call::Completed { op, outcome, reason: truncate_reason(reason) }
-        }
-        Call::Connection { generation, node, up, reason } => {
-            Call::Connection { generation, node: truncate(node), up, reason: truncate_reason(reason) }
-        }
-        Call::Availability { available, reason } => {
-            Call::Availability { available, reason: truncate_reason(reason) }
-        }
-        Call::Exited { kind, reason } => Call::Exited { kind, reason: truncate_reason(reason) },
-        other => other,
-    }
+fn truncate_reason(reason: &mut ReasonBytes<'_>) {
+    truncate(&mut reason.message);
+    truncate(&mut reason.help);
 }
 
-fn truncate_reason(reason: ReasonBytes<'_>) -> ReasonBytes<'_> {
-    ReasonBytes { message: truncate(reason.message), help: truncate(reason.help) }
-}
-
-fn truncate(string: &[u8]) -> &[u8] {
-    string.get(..STRING_BYTES_MAX).unwrap_or(string)
+fn truncate(string: &mut &[u8]) {
+    *string = string.get(..STRING_BYTES_MAX).unwrap_or(string);
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

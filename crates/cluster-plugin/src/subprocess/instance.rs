@@ -50,13 +50,13 @@ impl Instance for ProcessInstance {
             StopReason::Leave => StopCode::LEAVE,
             StopReason::Restart => StopCode::RESTART,
         };
-        let frame = to_frame(&ToPlugin::Stop { reason, deadline_ms: millis(within) });
+        let frame = to_frame(&ToPlugin::Stop { reason, within });
         drop(self.messages.try_send(ProcessMessage { frame, stop_within: Some(within) }));
     }
 
     fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
         let (kind, record) = operation.encode();
-        let frame = to_frame(&ToPlugin::Submit { op, kind, deadline_ms: millis(within), record: &record });
+        let frame = to_frame(&ToPlugin::Submit { op, kind, within, record: &record });
 
         // Register the operation first, because its result can arrive at any moment after it's sent.
         self.receiver.expect(op);
@@ -75,8 +75,4 @@ impl Instance for ProcessInstance {
     fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle> {
         if self.session.is_finished() { Ok(()) } else { Err(self) }
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

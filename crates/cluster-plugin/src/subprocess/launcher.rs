@@ -30,7 +30,7 @@ use super::{
     frame::to_frame,
     instance::ProcessInstance,
     message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
-    one_shot,
+    not_started, one_shot,
     session::{Dispatcher, RunningProcess},
     user::User,
 };
@@ -232,11 +232,6 @@ impl Plugin for Launcher {
         start: &InstanceArgs,
         host: Arc<dyn HostCallbacks>,
     ) -> Result<InstanceHandle, PluginError> {
-        match self.start_process(start, host) {
-            Ok(instance) => Ok(Box::new(instance)),
-            Err(error) => {
-                Err(PluginError::Exhausted(format!("the plugin process could not be started: {error}")))
-            }
-        }
+        Ok(Box::new(self.start_process(start, host).map_err(not_started)?))
     }
 }

@@ -8,9 +8,9 @@ use std::{path::PathBuf, time::Duration};
 use cluster_sdk::{
     DiagnosisContext, ExportKind, LocalNode,
     abi::table::{Code, OperationCode, StopCode},
-    host::{Call, InstanceArgs},
+    host::{Call, InstanceArgs, PluginError},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 /// A message to `cluster-host`.
@@ -37,9 +37,9 @@ pub(super) enum ToPlugin<'a> {
     /// The local node has changed. Holds a [`LocalNode`] as JSON.
     Update(&'a [u8]),
     /// Stops the instance.
-    Stop { reason: StopCode, deadline_ms: u64 },
+    Stop { reason: StopCode, within: Duration },
     /// An operation for a connector.
-    Submit { op: u64, kind: OperationCode, deadline_ms: u64, record: &'a [u8] },
+    Submit { op: u64, kind: OperationCode, within: Duration, record: &'a [u8] },
     /// Cancels an operation.
     Cancel { op: u64 },
     /// The result of [`Call::ReportCommit`].
@@ -86,7 +86,6 @@ pub(super) struct StartRequest {
     local: LocalNode,
     log_level: String,
     diagnose: Option<DiagnosisContext>,
-    #[serde(rename = "heartbeat")]
     pub(super) keep_alive: Duration,
 }
 
@@ -116,4 +115,9 @@ impl StartRequest {
 /// Serializes a value that has only string keys, which cannot fail.
 pub(super) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).unwrap_or_default()
+}
+
+pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, PluginError> {
+    serde_json::from_slice(json)
+        .map_err(|error| PluginError::Protocol { code: Code::MALFORMED.0, text: error.to_string() })
 }

@@ -38,7 +38,7 @@ use std::{
     process::{ExitCode, ExitStatus},
 };
 
-use cluster_sdk::abi::PluginEntry;
+use cluster_sdk::{abi::PluginEntry, host::PluginError};
 
 pub(crate) use self::launcher::Launcher;
 
@@ -70,6 +70,11 @@ const ARGUMENT: &str = "__plugin-process";
 pub fn run_plugin_process(builtins: &[&'static PluginEntry]) -> Option<ExitCode> {
     let is_plugin_process = std::env::args_os().nth(1).is_some_and(|argument| argument == ARGUMENT);
     is_plugin_process.then(|| child::main(builtins))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn not_started(error: io::Error) -> PluginError {
+    PluginError::Exhausted(format!("the plugin process could not be started: {error}"))
 }
 
 /// Returns how a process ended, such as `the plugin process ended with signal: 11 (SIGSEGV)`.

@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     deadlines::{Deadlines, Missed, START_WITHIN},
     files::{Files, is_denial},
-    frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, write_frame},
+    frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, to_frame},
     message::{ToHost, ToPlugin},
     output::OutputLines,
     process_group::ProcessGroup,
@@ -94,7 +94,7 @@ impl RunningProcess {
 
     /// Queues a message. It is sent when the session runs.
     pub(super) fn queue(&mut self, message: &ToPlugin<'_>) {
-        write_frame(message, &mut self.dispatcher.outgoing);
+        self.dispatcher.outgoing.extend(to_frame(message));
     }
 
     /// Sends the messages, and passes the instance's calls to the receiver. The last call is always `Exited`.
@@ -128,16 +128,17 @@ impl RunningProcess {
 
         let deadline = self.dispatcher.deadlines.next();
         tokio::select! {
-            ready = self.socket.ready(interest) => {
-                let ready = ready.map_err(|_error| ExitCause::Closed)?;
-                if ready.is_readable() && accepts_more {
-                    self.read()?;
+                    ready = self.socket.ready(interest) => {
+                        let ready = ready.map_err(|_error| ExitCause::Closed)?;
+                        if ready.is_readable() && accepts_more {
+                            self.read()?;
+                        }
+                    }
+                    message = messages.recv(), if accepts_more => self.accept(message.ok_or(ExitCause::Abandoned)?),
+        // If waiting for output fails, the read runs into the same error.
+        Some(_) = async { Some(self.output.as_ref()?.readable().await) } => self.read_output(),
+        () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => self.check_deadlines()?,
                 }
-            }
-            message = messages.recv(), if accepts_more => self.accept(message.ok_or(ExitCause::Abandoned)?),
-            () = readable(self.output.as_ref()) => self.read_output(),
-            () = sleep_until_some(deadline) => self.check_deadlines()?,
-        }
         Ok(())
     }
 
@@ -256,23 +257,6 @@ impl RunningProcess {
     }
 }
 
-/// Waits for output. Never returns without a pipe.
-async fn readable(pipe: Option<&pipe::Receiver>) {
-    match pipe {
-        // An error is found again by the read that follows.
-        Some(pipe) => pipe.readable().await.unwrap_or_default(),
-        None => std::future::pending().await,
-    }
-}
-
-/// Never returns without a deadline.
-async fn sleep_until_some(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
-}
-
 /// Handles the messages from a plugin process.
 pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
@@ -331,7 +315,7 @@ impl Dispatcher {
                     Code::OK => self.receiver.call(call),
                     rejected => rejected,
                 };
-                write_frame(&ToPlugin::Committed(code), &mut self.outgoing);
+                self.outgoing.extend(to_frame(&ToPlugin::Committed(code)));
             }
             // The plugin only sees "permission denied", so add what we know about its sandbox.
             Call::Status { health, reason, counters } if is_denial(reason.message) => {

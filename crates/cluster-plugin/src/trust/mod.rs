@@ -100,10 +100,7 @@ fn assign_trust(
     {
         return Ok(None);
     } else {
-        return Err(RejectedPlugin {
-            path: plugin.path,
-            reason: RejectReason::NotPinned(plugin.manifest.exports),
-        });
+        return Err(RejectReason::NotPinned(plugin.manifest.exports).at(&plugin.path));
     }
     Ok(Some(plugin))
 }

@@ -9,7 +9,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, in_directory_of, inspect_and_hash};
+use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, inspect_and_hash, open_protected};
 
 const LIST_BYTES_MAX: u64 = 64 * 1024;
 
@@ -41,8 +41,10 @@ impl ShippedList {
             let list = io::read_to_string(file.take(LIST_BYTES_MAX)).unwrap_or_default();
             list.lines().any(|line| line.split(' ').next().and_then(|it| it.parse().ok()) == Some(hash))
         };
-        match in_directory_of(&path, |directory| directory.open_file(&path)) {
-            Err(unprotected) if File::open(&path).is_ok_and(has_hash) => Err(unprotected),
+
+        // An unprotected list only gets the blame for the files that it would have allowed.
+        match open_protected(&path) {
+            Err(unprotected) if File::open(&path).is_ok_and(has_hash) => Err(unprotected.at(&path)),
             opened => Ok(opened.is_ok_and(has_hash)),
         }
     }

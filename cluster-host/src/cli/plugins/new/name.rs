@@ -2,35 +2,15 @@
 
 use std::{fmt, str::FromStr};
 
-/// Maximum length of a name.
+use anyhow::{Result, bail, ensure};
+
 const NAME_CHARS_MAX: usize = 48;
-/// Prefixes of the crate name, which the command adds.
+/// Prefixes that the command adds to the crate's name.
 const PREFIXES: [&str; 4] = ["strategy-", "strategy_", "connector-", "connector_"];
-/// Value of `connect` for a topology without a connector.
-const NONE: &str = "none";
 
-/// Name of a strategy or a connector. The names of the crate and of the Rust type are derived from it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The name of a strategy or connector, from which the names of the crate and the Rust type are derived.
+#[derive(Debug, Clone)]
 pub(super) struct PluginName(String);
-
-/// The string is not a valid [`PluginName`].
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PluginNameError {
-    #[error("the name is empty")]
-    Empty,
-    #[error("the name has {0} characters; the maximum is {NAME_CHARS_MAX}")]
-    TooLong(usize),
-    #[error("the name contains {found:?}; use lower case letters, digits, '-' and '_', such as {like:?}")]
-    Character { found: char, like: String },
-    #[error("the name begins with {0:?}; it must begin with a letter")]
-    Begins(char),
-    #[error("the name ends with {0:?}; it must end with a letter or a digit")]
-    Ends(char),
-    #[error("the prefix {prefix} is added automatically; write {rest:?}")]
-    Prefixed { prefix: &'static str, rest: String },
-    #[error("{NONE:?} is reserved for topologies without a connector; choose another name")]
-    Reserved,
-}
 
 impl PluginName {
     pub(super) fn as_str(&self) -> &str {
@@ -56,43 +36,29 @@ impl fmt::Display for PluginName {
 }
 
 impl FromStr for PluginName {
-    type Err = PluginNameError;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, PluginNameError> {
-        let (Some(first), Some(last)) = (text.chars().next(), text.chars().next_back()) else {
-            return Err(PluginNameError::Empty);
-        };
-        let count = text.chars().count();
-        if count > NAME_CHARS_MAX {
-            return Err(PluginNameError::TooLong(count));
-        }
-        let is_possible = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
-        if let Some(found) = text.chars().find(|c| !is_possible(*c)) {
-            return Err(PluginNameError::Character { found, like: like(text) });
-        }
-        if !first.is_ascii_lowercase() {
-            return Err(PluginNameError::Begins(first));
-        }
-        if matches!(last, '-' | '_') {
-            return Err(PluginNameError::Ends(last));
-        }
+    fn from_str(text: &str) -> Result<Self> {
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
+        ensure!(
+            text.chars().all(is_allowed)
+                && text.starts_with(|c: char| c.is_ascii_lowercase())
+                && !text.ends_with(['-', '_']),
+            "use lower case letters, digits, '-' and '_', such as \"my-cloud\"; start with a letter, and end with a letter or a digit"
+        );
+        ensure!(text.len() <= NAME_CHARS_MAX, "the name is longer than {NAME_CHARS_MAX} characters");
+        ensure!(
+            text != "none",
+            "\"none\" is reserved for topologies without a connector; choose another name"
+        );
+
         for prefix in PREFIXES {
             if let Some(rest) = text.strip_prefix(prefix) {
-                return Err(PluginNameError::Prefixed { prefix, rest: rest.to_owned() });
+                bail!("the prefix {prefix} is added automatically; write {rest:?}");
             }
-        }
-        if text == NONE {
-            return Err(PluginNameError::Reserved);
         }
         Ok(Self(text.to_owned()))
     }
-}
-
-/// Returns a similar valid name, or an example.
-fn like(text: &str) -> String {
-    let text = text.to_lowercase().replace(|c: char| !c.is_ascii_lowercase() && !c.is_ascii_digit(), "-");
-    let text = text.trim_matches(|c: char| !c.is_ascii_lowercase() && !c.is_ascii_digit());
-    if text.starts_with(|c: char| c.is_ascii_lowercase()) { text.to_owned() } else { "my-cloud".to_owned() }
 }
 
 #[cfg(test)]
@@ -114,25 +80,16 @@ mod tests {
 
     #[test]
     fn invalid_names_are_rejected_with_a_valid_example() {
-        let character = |found: char, like: &str| {
-            format!(
-                "the name contains {found:?}; use lower case letters, digits, '-' and '_', such as {like:?}"
-            )
-        };
+        for text in ["", "EC2", "my cloud", "../x", "é", "2ec", "-x", "x-"] {
+            let error = text.parse::<PluginName>().unwrap_err().to_string();
+            assert!(error.contains("such as \"my-cloud\""), "{text}: {error}");
+        }
         for (text, reason) in [
-            ("", "the name is empty"),
-            ("EC2", character('E', "ec2").as_str()),
-            ("my cloud", character(' ', "my-cloud").as_str()),
-            ("../x", character('.', "x").as_str()),
-            ("é", character('é', "my-cloud").as_str()),
-            ("2ec", "the name begins with '2'; it must begin with a letter"),
-            ("-x", "the name begins with '-'; it must begin with a letter"),
-            ("x-", "the name ends with '-'; it must end with a letter or a digit"),
             ("strategy-ec2", "the prefix strategy- is added automatically; write \"ec2\""),
             ("none", "\"none\" is reserved for topologies without a connector; choose another name"),
+            (&"x".repeat(49), "the name is longer than 48 characters"),
         ] {
             assert_eq!(text.parse::<PluginName>().unwrap_err().to_string(), reason);
         }
-        assert_eq!("x".repeat(49).parse::<PluginName>(), Err(PluginNameError::TooLong(49)));
     }
 }

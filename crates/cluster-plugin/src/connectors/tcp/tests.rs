@@ -179,20 +179,18 @@ fn short_connections_are_repeated_until_one_is_refused() {
     assert!(!host.next_connection_change().unwrap().up);
 }
 
-#[test]
-fn parses_addresses_with_and_without_a_port() {
-    let address = |text: &str| Endpoint::Address(text.parse().unwrap());
+#[tokio::test]
+async fn resolves_addresses_with_and_without_a_port() {
+    let config = cluster_sdk::config::parse::<TcpConfig>(json!({ "port": 9000 })).unwrap();
     for (text, expected) in [
-        ("10.0.0.7", address("10.0.0.7:9000")),
-        ("10.0.0.7:80", address("10.0.0.7:80")),
-        ("fd00::1", address("[fd00::1]:9000")),
-        ("[fd00::1]", address("[fd00::1]:9000")),
-        ("[fd00::1]:80", address("[fd00::1]:80")),
-        ("host", Endpoint::Name("host", 9000)),
-        ("host:80", Endpoint::Name("host", 80)),
-        ("host:eighty", Endpoint::Name("host:eighty", 9000)),
+        ("10.0.0.7", "10.0.0.7:9000"),
+        ("10.0.0.7:80", "10.0.0.7:80"),
+        ("fd00::1", "[fd00::1]:9000"),
+        ("[fd00::1]", "[fd00::1]:9000"),
+        ("[fd00::1]:80", "[fd00::1]:80"),
     ] {
-        assert_eq!(endpoint(text, 9000), expected, "{text}");
+        let resolved = config.resolve(&node("app@h").address(text)).await.unwrap();
+        assert_eq!(resolved, [expected.parse().unwrap()], "{text}");
     }
 }
 

@@ -8,7 +8,7 @@ use object::{
     read::elf::{Rel as _, Rela as _, SectionHeader as _, Sym as _},
 };
 
-use super::{Image, damaged, unreadable};
+use super::{ENDIAN, Image, damaged, unreadable};
 use crate::inspect::{GlibcVersion, RejectReason, library::PluginSymbols};
 
 /// The most library versions that a plugin may need. A damaged file can repeat each entry 65,535 times.
@@ -17,14 +17,14 @@ const VERSIONS_MAX: usize = 1024;
 impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns the symbol that makes the library a plugin, and its address.
     pub(super) fn plugin_symbol(&self) -> Result<(String, u64), RejectReason> {
-        let table = self.sections.symbols(self.endian, self.data, elf::SHT_DYNSYM).map_err(damaged)?;
+        let table = self.sections.symbols(ENDIAN, self.data, elf::SHT_DYNSYM).map_err(damaged)?;
         let mut symbols = PluginSymbols::default();
         for symbol in table.iter() {
-            if symbol.is_undefined(self.endian) || symbol.is_local() {
+            if symbol.is_undefined(ENDIAN) || symbol.is_local() {
                 continue;
             }
-            let name = table.symbol_name(self.endian, symbol).map_err(damaged)?;
-            symbols.add(name, symbol.st_value(self.endian));
+            let name = table.symbol_name(ENDIAN, symbol).map_err(damaged)?;
+            symbols.add(name, symbol.st_value(ENDIAN));
         }
         symbols.into_only()
     }
@@ -47,10 +47,10 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     fn dynamic_string(&self, offset: u64) -> Result<String, RejectReason> {
         let (_, strings) = self
             .sections
-            .dynamic(self.endian, self.data)
+            .dynamic(ENDIAN, self.data)
             .map_err(damaged)?
             .ok_or_else(|| RejectReason::Damaged("there is no dynamic table".to_owned()))?;
-        let strings = self.sections.strings(self.endian, self.data, strings).map_err(damaged)?;
+        let strings = self.sections.strings(ENDIAN, self.data, strings).map_err(damaged)?;
         let text = u32::try_from(offset).ok().and_then(|offset| strings.get(offset).ok());
         Ok(String::from_utf8_lossy(text.unwrap_or_default()).into_owned())
     }
@@ -63,24 +63,23 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
 
     /// Returns the newest version of glibc that the plugin needs.
     pub(super) fn glibc_needed(&self) -> Result<Option<GlibcVersion>, RejectReason> {
-        let Some((needs, strings)) = self.sections.gnu_verneed(self.endian, self.data).map_err(damaged)?
-        else {
+        let Some((needs, strings)) = self.sections.gnu_verneed(ENDIAN, self.data).map_err(damaged)? else {
             return Ok(None);
         };
-        let strings = self.sections.strings(self.endian, self.data, strings).map_err(damaged)?;
+        let strings = self.sections.strings(ENDIAN, self.data, strings).map_err(damaged)?;
 
         let mut newest = None;
         let mut count = 0;
         for need in needs {
             let (library, versions) = need.map_err(damaged)?;
-            count += usize::from(library.vn_cnt.get(self.endian));
+            count += usize::from(library.vn_cnt.get(ENDIAN));
             if count > VERSIONS_MAX {
                 return Err(RejectReason::Damaged(format!(
                     "the file needs more than {VERSIONS_MAX} library versions"
                 )));
             }
             for version in versions {
-                let name = version.map_err(damaged)?.name(self.endian, strings).map_err(damaged)?;
+                let name = version.map_err(damaged)?.name(ENDIAN, strings).map_err(damaged)?;
                 newest = newest.max(GlibcVersion::parse(name));
             }
         }
@@ -109,20 +108,20 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         };
         for section in self.sections.iter() {
             // Sections without an address aren't loaded, so their relocations only matter to debuggers.
-            if section.sh_addr(self.endian) == 0 {
+            if section.sh_addr(ENDIAN) == 0 {
                 continue;
             }
-            if let Some((entries, _)) = section.rela(self.endian, self.data).map_err(damaged)?
-                && entries.iter().any(|entry| is_written(entry.r_offset(self.endian)))
+            if let Some((entries, _)) = section.rela(ENDIAN, self.data).map_err(damaged)?
+                && entries.iter().any(|entry| is_written(entry.r_offset(ENDIAN)))
             {
                 return Ok(true);
             }
-            if let Some((entries, _)) = section.rel(self.endian, self.data).map_err(damaged)?
-                && entries.iter().any(|entry| is_written(entry.r_offset(self.endian)))
+            if let Some((entries, _)) = section.rel(ENDIAN, self.data).map_err(damaged)?
+                && entries.iter().any(|entry| is_written(entry.r_offset(ENDIAN)))
             {
                 return Ok(true);
             }
-            if let Some(mut addresses) = section.relr(self.endian, self.data).map_err(damaged)?
+            if let Some(mut addresses) = section.relr(ENDIAN, self.data).map_err(damaged)?
                 && addresses.any(is_written)
             {
                 return Ok(true);

@@ -59,9 +59,9 @@ fn restrict_files(
     let write = AccessFs::from_all(LANDLOCK);
 
     let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
-    let mut ruleset = allow(ruleset, readable.iter().cloned(), read)?;
-    ruleset = allow(ruleset, writable.iter().cloned(), write)?;
-    ruleset = allow(ruleset, ["/dev/null", "/dev/zero"].map(PathBuf::from).into_iter(), write)?;
+    let mut ruleset = allow(ruleset, readable, read)?;
+    ruleset = allow(ruleset, writable, write)?;
+    ruleset = allow(ruleset, &["/dev/null", "/dev/zero"], write)?;
 
     if let Some(plugin) = plugin {
         // The dynamic loader reopens the file through its descriptor. A sealed copy isn't on any file system,
@@ -77,11 +77,11 @@ fn restrict_files(
 /// Grants access to the paths that exist, and skips the rest.
 fn allow(
     mut ruleset: RulesetCreated,
-    paths: impl Iterator<Item = PathBuf>,
+    paths: &[impl AsRef<Path>],
     access: BitFlags<AccessFs>,
 ) -> Result<RulesetCreated, RulesetError> {
     for path in paths {
-        if let Ok(path) = PathFd::new(&path) {
+        if let Ok(path) = PathFd::new(path) {
             ruleset = ruleset.add_rule(PathBeneath::new(path, access))?;
         }
     }

@@ -52,8 +52,13 @@ fn to_plugin() -> Vec<ToPlugin<'static>> {
         ToPlugin::Validate(BYTES),
         ToPlugin::Start(BYTES),
         ToPlugin::Update(BYTES),
-        ToPlugin::Stop { reason: StopCode::RESTART, deadline_ms: 2_000 },
-        ToPlugin::Submit { op: 9, kind: OperationCode::LIST, deadline_ms: 5_000, record: BYTES },
+        ToPlugin::Stop { reason: StopCode::RESTART, within: std::time::Duration::from_secs(2) },
+        ToPlugin::Submit {
+            op: 9,
+            kind: OperationCode::LIST,
+            within: std::time::Duration::from_secs(5),
+            record: BYTES,
+        },
         ToPlugin::Cancel { op: 9 },
         ToPlugin::Committed(Code::TOO_MANY),
     ]
@@ -110,7 +115,7 @@ proptest! {
     fn reads_messages_that_arrive_in_pieces(indices in prop::collection::vec(0_usize..15, 1..20), piece_bytes in 1_usize..64) {
         let messages: Vec<_> = indices.into_iter().map(|index| to_host()[index]).collect();
         let mut bytes = Vec::new();
-        for message in &messages { write_frame(message, &mut bytes); }
+        for message in &messages { bytes.extend(to_frame(message)); }
         let mut reader = FrameReader::new(TO_HOST_BYTES_MAX);
         let mut received = 0;
         for piece in bytes.chunks(piece_bytes) {
