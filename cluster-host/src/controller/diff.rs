@@ -12,7 +12,7 @@ use cluster_plugin::CodeId;
 
 use super::desired::{DesiredConnector, DesiredState, DesiredTopology};
 use crate::{
-    config::{Config, NodeConfig, TopologyConfig},
+    config::{Config, NodeConfig},
     hooks::HookChanges,
 };
 
