@@ -10,6 +10,7 @@
 mod apply;
 mod callbacks;
 mod check;
+mod commands;
 mod context;
 mod desired;
 mod diff;
@@ -25,20 +26,19 @@ mod restart;
 mod spec;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use cluster_client::{Forgotten, NodeUpdate, SecretHolder, UpdatedNode};
 use cluster_core::{
-    Explanation, Health, Membership, NodeName, Now,
+    Health, Membership, Now,
     membership::{ConnectorId, ConnectorInput},
 };
 use cluster_sdk::{LocalNode, LocalReport, StopReason};
 use futures_util::future::Either;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
 #[cfg(test)]
@@ -46,13 +46,14 @@ pub(crate) use self::diff::RESTART_KEYS;
 pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
 use self::{
     check::{Checker, RoleChecker, RoleEvent, passes_last_check},
-    diff::{ActiveState, RestartRequired},
+    diff::ActiveState,
     instance::{SupervisedInstance, health_for_exit},
     mailbox::{Drained, InstanceEvent},
     restart::{ExitReason, RestartDecision},
     spec::{EventSource, InstanceId},
 };
 pub(crate) use self::{
+    commands::Command,
     context::Context,
     desired::DesiredState,
     failure_detector::FailureDetector,
@@ -81,33 +82,6 @@ pub(crate) const ISOLATED_HELP: &str =
 
 /// The shortest time between two reads of this machine's addresses.
 const LOCAL_HOSTS_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A request to the controller. Those that need an answer carry a channel for it.
-#[derive(Debug)]
-pub(crate) enum Command {
-    /// Checks that the controller is responsive. Returns the latest event's revision, which may not be on
-    /// disk yet.
-    Ping(oneshot::Sender<u64>),
-    Explain(NodeName, oneshot::Sender<Option<Explanation>>),
-    /// Returns the versions of the daemons that the failure detector reaches.
-    Versions(oneshot::Sender<BTreeMap<NodeName, String>>),
-    /// Asks the other daemons for their secrets: all of them if the survey `is_new`, otherwise those that haven't
-    /// answered. Returns the answers so far, and whether some are still awaited.
-    Secrets {
-        is_new: bool,
-        answer: oneshot::Sender<(Vec<SecretHolder>, bool)>,
-    },
-    Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
-    UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
-    /// Reports whether the parent process has stopped sending keep-alives.
-    SetFrozen(bool),
-    /// Reports the visible Erlang connections of the parent process.
-    SetVisibleNodes(BTreeSet<NodeName>),
-    /// Returns what a configuration would change.
-    Compare(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
-    /// Applies a configuration.
-    Apply(Arc<DesiredState>, oneshot::Sender<Result<ConfigDiff, RestartRequired>>),
-}
 
 /// How the daemon shuts down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -541,87 +515,6 @@ impl Controller {
                 self.stopping.push((instance, now.instant + STOP_MAX));
             }
         }
-    }
-
-    fn on_command(&mut self, command: Command) {
-        match command {
-            Command::Ping(answer) => {
-                let _gone = answer.send(self.membership.snapshot().revision);
-            }
-            Command::Explain(name, answer) => {
-                let mut explanation = self.membership.explain(&name, clock::now());
-                if let (Some(detector), Some(explanation)) = (&self.detector, &mut explanation) {
-                    detector.explain(explanation);
-                }
-                let _gone = answer.send(explanation);
-            }
-            Command::Versions(answer) => {
-                let _gone =
-                    answer.send(self.detector.as_ref().map(FailureDetector::versions).unwrap_or_default());
-            }
-            Command::Secrets { is_new, answer } => {
-                let survey = self.detector.as_mut().and_then(|detector| detector.survey_secrets(is_new));
-                let _gone = answer.send(survey.unwrap_or_default());
-            }
-            Command::Forget(name, answer) => {
-                let _gone = answer.send(self.forget(&name));
-            }
-            Command::UpdateNode(update, answer) => {
-                let _gone = answer.send(self.update_node(update));
-            }
-            Command::SetFrozen(is_frozen) => {
-                self.ctx.local_node.set_parent_frozen(is_frozen);
-                self.publish_local_node(clock::now());
-            }
-            Command::SetVisibleNodes(names) => {
-                if let Some(detector) = &mut self.detector {
-                    detector.set_visible_nodes(names);
-                }
-            }
-            Command::Compare(desired, answer) => {
-                let possible = self.active.can_become(&desired.config);
-                let _gone = answer.send(possible.map(|()| self.active.diff(&desired)));
-            }
-            Command::Apply(desired, answer) => {
-                let possible = self.active.can_become(&desired.config);
-                let diff = possible.map(|()| {
-                    let diff = self.apply(&desired);
-                    self.events.set_sources(&desired.sources());
-                    diff
-                });
-                let _gone = answer.send(diff);
-            }
-        }
-    }
-
-    fn update_node(&mut self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        self.ctx.local_node.update(update)?;
-        self.publish_local_node(clock::now());
-
-        let snapshot = self.membership.snapshot();
-        let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
-        Ok(UpdatedNode {
-            member: Arc::clone(member.ok_or(UpdateError::NoNode)?),
-            announced: self.detector.is_some() || self.is_announced,
-        })
-    }
-
-    /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
-    fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
-        let now = clock::now();
-        self.membership.explain(name, now)?;
-
-        let topologies = self.membership.forget(name, now);
-        if !topologies.is_empty()
-            && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
-        {
-            detector.announce_forget(name);
-        }
-
-        // A source that still lists the node keeps it around, and the operator needs to know which.
-        let after = self.membership.explain(name, now);
-        let reported_by = after.into_iter().flat_map(|after| after.reported_by).map(|report| report.topology);
-        Some(Forgotten { name: name.clone(), removed_from: topologies, reported_by: reported_by.collect() })
     }
 
     /// Carries out the membership's effects until there are none left, and then publishes its events.
