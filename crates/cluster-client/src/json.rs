@@ -384,7 +384,7 @@ pub struct PluginIdentity {
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[cfg_attr(not(feature = "server"), non_exhaustive)]
 pub struct PluginTrust {
-    /// `unverified`, `shipped` or `pinned`.
+    /// `unpinned`, `shipped` or `pinned`.
     pub trust: String,
     /// Hash of the file; null if no check needed it.
     pub sha256: Option<String>,

@@ -470,8 +470,8 @@ fn precedence(source: Source<'_>) -> u8 {
     match source {
         Source::Builtin(_) => 0,
         Source::File(plugin) => match plugin.trust {
-            TrustLevel::Unverified if !plugin.manifest.is_shipped => 2,
-            TrustLevel::Unverified | TrustLevel::Shipped => 1,
+            TrustLevel::Unpinned if !plugin.manifest.is_shipped => 2,
+            TrustLevel::Unpinned | TrustLevel::Shipped => 1,
             TrustLevel::Pinned => 2,
         },
     }

@@ -80,14 +80,14 @@ pub struct InspectedPlugin {
 /// ```
 /// use cluster_plugin::TrustLevel;
 ///
-/// assert_eq!(TrustLevel::default().to_string(), "unverified");
+/// assert_eq!(TrustLevel::default().to_string(), "unpinned");
 /// assert_eq!(TrustLevel::Pinned.to_string(), "pinned");
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TrustLevel {
     /// Nothing is pinned, and only root and the daemon's user can write to the file.
     #[default]
-    Unverified,
+    Unpinned,
     /// The file was installed with this program.
     Shipped,
     /// The configuration pins the file's hash.
@@ -299,7 +299,7 @@ impl FileId {
 impl fmt::Display for TrustLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unverified => "unverified",
+            Self::Unpinned => "unpinned",
             Self::Shipped => "shipped",
             Self::Pinned => "pinned",
         })

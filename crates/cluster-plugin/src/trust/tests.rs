@@ -90,7 +90,7 @@ fn without_a_pin_only_the_plugin_file_counts_and_nothing_is_hashed() {
 
     let registry = PluginRegistry::scan(&fixture.path("plugins"));
     let [PluginFile { result: Ok(found), .. }] = registry.files() else { panic!("{registry:?}") };
-    assert_eq!((&found.path, found.content, found.trust), (&fixture.file(), None, TrustLevel::Unverified));
+    assert_eq!((&found.path, found.content, found.trust), (&fixture.file(), None, TrustLevel::Unpinned));
 }
 
 #[test]
