@@ -160,7 +160,7 @@ groups:
           summary: "The configuration at {{ $labels.instance }} is invalid"
           description: >-
             cluster-host runs with the previous configuration, and cannot restart with the current one. cluster-host check
-            --config FILE prints all errors with their lines.
+            --config FILE prints the errors with their lines.
 
       - alert: ClusterRestartAtRisk
         expr: cluster_restart_at_risk{job="cluster-host"} == 1

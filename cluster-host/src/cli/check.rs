@@ -1,4 +1,4 @@
-//! `cluster-host check`: all errors in a configuration file.
+//! `cluster-host check`: the errors in a configuration file.
 
 mod snippet;
 
@@ -32,7 +32,7 @@ On a terminal, each error is shown with its place in the file. Otherwise it is o
 standard output: FILE:LINE: message. Warnings go to standard error.
 The exit code is 0 if the configuration is valid, and 1 if it is not.";
 
-/// Check a configuration file and print all errors
+/// Check a configuration file and print its errors
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct CheckArgs {
@@ -59,7 +59,7 @@ enum Format {
 struct CheckedJson<'a> {
     /// Whether the daemon accepts the configuration.
     valid: bool,
-    /// All errors, sorted by line.
+    /// The errors, sorted by line.
     errors: Vec<DiagnosticJson<'a>>,
     /// Warnings, only without errors.
     warnings: Vec<DiagnosticJson<'a>>,

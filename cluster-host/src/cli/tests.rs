@@ -309,7 +309,7 @@ fn help_of_each_command_has_an_example() {
 
         Run the daemon:
           run          Run the daemon in the foreground
-          check        Check a configuration file and print all errors
+          check        Check a configuration file and print its errors
           reload       Reload the configuration and the plugins
           keygen       Create a random secret for a cluster
 

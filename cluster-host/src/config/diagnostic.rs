@@ -69,14 +69,14 @@ pub enum DiagnosticOrigin {
     Network,
 }
 
-/// All errors of a configuration, one per line.
+/// The errors in a configuration, one per line.
 ///
 /// [`Config::load`] returns a [`Diagnostic`] for each error; `map_err(ConfigErrors::from)?` combines them.
 ///
 /// ```
 /// use cluster_host::Config;
 ///
-/// let errors = Config::from_json(serde_json::json!({ "cluster": 1, "api": { "lisen": "" } })).unwrap_err();
+/// let errors = Config::from_json(serde_json::json!({ "cluster": 1, "on_event": [{}] })).unwrap_err();
 /// assert_eq!(errors.lines().len(), 2);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]

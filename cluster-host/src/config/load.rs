@@ -1,10 +1,11 @@
-//! Loads a configuration. Each part of the file is parsed once, and all errors are reported together.
+//! Loads a configuration. The general settings, each topology and each hook are parsed separately.
+//! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
 use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
 
 use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
-use cluster_sdk::config::{ConfigError, key_path, nearest};
+use cluster_sdk::config::{ConfigError, key_path};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -20,12 +21,6 @@ use super::{
 
 /// Limit of the size of a configuration file.
 pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
-
-/// The valid parts of a configuration, and the errors in the other parts.
-struct PartialConfig {
-    loaded: LoadedConfig,
-    errors: Vec<Diagnostic>,
-}
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
@@ -53,22 +48,22 @@ impl Config {
     /// ```
     ///
     /// # Errors
-    /// All errors in the file, sorted by line.
+    /// The errors in the file, sorted by line.
     pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        PartialConfig::read(path, env)?.into_result()
+        load(path, read_document(path, env)?, env, None)
     }
 
     /// Parses the text of a file. `path` is the name of the file in errors, and relative paths start at its
     /// directory.
     ///
     /// # Errors
-    /// All errors in the text, sorted by line.
+    /// The errors in the text, sorted by line.
     pub fn parse(
         path: &Path,
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        PartialConfig::parse(path, text, env)?.into_result()
+        load(path, parse_document(path, text, env)?, env, None)
     }
 
     /// Creates a configuration from JSON with the keys of the file. Strings are used as they are, without
@@ -85,18 +80,19 @@ impl Config {
     /// }))?;
     /// assert_eq!(config.topologies.len(), 1);
     ///
-    /// let errors = Config::from_json(json!({ "topologys": {}, "node": { "name": "app@" } })).unwrap_err();
-    /// assert_eq!(errors.lines().len(), 2);
+    /// let errors = Config::from_json(json!({ "topologys": {} })).unwrap_err();
     /// assert!(errors.to_string().contains("topologys: unknown key; did you mean `topologies`?"));
     /// # Ok::<(), cluster_host::config::ConfigErrors>(())
     /// ```
     ///
     /// # Errors
-    /// All errors in the configuration.
+    /// The errors in the configuration.
     pub fn from_json(value: Value) -> Result<Self, ConfigErrors> {
         let mut parser = ConfigParser::default();
-        let config = parser.config(value);
-        if parser.errors.is_empty() { Ok(config) } else { Err(parser.errors.into()) }
+        match parser.config(value) {
+            Some(config) if parser.errors.is_empty() => Ok(config),
+            _ => Err(parser.errors.into()),
+        }
     }
 }
 
@@ -109,7 +105,7 @@ impl Config {
 /// use cluster_host::{PluginRegistry, config};
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("cluster.toml");
-/// std::fs::write(&file, "[ready]\nmin_members = 'two'\n[topologies.office]\nstrategy = 'gosip'\nconnect = 'none'\n")?;
+/// std::fs::write(&file, "[api]\nallow_writes = true\n[topologies.office]\nstrategy = 'gosip'\nconnect = 'none'\n")?;
 /// // Errors of the file and errors of plugins are reported together.
 /// let errors = config::check(&file, &|_| None, &mut PluginRegistry::new()).unwrap_err();
 /// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(2), Some(4)]);
@@ -117,20 +113,18 @@ impl Config {
 /// ```
 ///
 /// # Errors
-/// All errors, sorted by line.
+/// The errors, sorted by line.
 pub fn check(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let mut partial = PartialConfig::read(path, env)?;
-    partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
-    partial.into_result()
+    load(path, read_document(path, env)?, env, Some(registry))
 }
 
 /// Returns an error for each variable of a file that isn't set. An unreadable file has none.
 pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
-    Document::parse(&read(path).unwrap_or_default(), env).map(|document| document.errors).unwrap_or_default()
+    read_document(path, env).map(|document| document.errors).unwrap_or_default()
 }
 
 /// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
@@ -145,15 +139,13 @@ pub(crate) fn load_plugin_settings(
         return Ok(loaded);
     }
 
-    let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
-    let mut document = Document::parse(&text, env)
-        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
+    let mut document = read_document(path, env)?;
     document.errors.clear();
     let topologies = take(&mut document.value, "topologies", Value::is_object);
     if let Value::Object(tables) = &mut document.value {
         tables.retain(|key, _| key == "plugins" || key == "secret");
     }
-    let mut loaded = PartialConfig::from_document(path, document, env).into_result()?;
+    let mut loaded = load(path, document, env, None)?;
     if let Some(Value::Object(mut topologies)) = topologies {
         // A variable in any other option would make its whole topology invalid.
         for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
@@ -162,7 +154,7 @@ pub(crate) fn load_plugin_settings(
                 opts.retain(|key, _| key == "isolation");
             }
         }
-        loaded.config.topologies = ConfigParser::default().topologies(topologies);
+        loaded.config.topologies = ConfigParser::default().topologies(&topologies);
     }
     Ok(loaded)
 }
@@ -173,9 +165,7 @@ pub(crate) fn check_json(
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let document = Document { value, spans: SpanMap::default(), errors: Vec::new() };
-    let mut partial = PartialConfig::from_document("configuration".as_ref(), document, &|_| None);
-    partial.errors.extend(pin_and_validate(&mut partial.loaded, registry));
-    partial.into_result()
+    load("configuration".as_ref(), document, &|_| None, Some(registry))
 }
 
 /// Applies the `[plugins]` of a configuration to the registry, and checks the options of the plugins.
@@ -190,110 +180,121 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
     validate(loaded, registry)
 }
 
-impl PartialConfig {
-    fn read(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Vec<Diagnostic>> {
-        let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
-        Self::parse(path, &text, env)
-    }
+fn read_document(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Vec<Diagnostic>> {
+    let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
+    parse_document(path, &text, env)
+}
 
-    fn parse(path: &Path, text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Vec<Diagnostic>> {
-        let document = Document::parse(text, env)
-            .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
-        Ok(Self::from_document(path, document, env))
-    }
+fn parse_document(
+    path: &Path,
+    text: &str,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Document, Vec<Diagnostic>> {
+    Document::parse(text, env)
+        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])
+}
 
-    fn from_document(path: &Path, document: Document, env: &dyn Fn(&str) -> Option<String>) -> Self {
-        let Document { mut value, spans, errors } = document;
-        let directory = path.parent().unwrap_or_else(|| Path::new(""));
-        if let Some(secret) = value.get_mut("secret") {
-            resolve_files(secret, directory);
+/// Creates the typed configuration. Given a registry, this also has the plugins check their options.
+fn load(
+    path: &Path,
+    document: Document,
+    env: &dyn Fn(&str) -> Option<String>,
+    registry: Option<&mut PluginRegistry>,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    let Document { mut value, spans, errors } = document;
+    let directory = path.parent().unwrap_or_else(|| Path::new(""));
+    if let Some(secret) = value.get_mut("secret") {
+        resolve_files(secret, directory);
+    }
+    if let Some(Value::Object(pins)) = value.get_mut("plugins") {
+        for token in pins.values_mut().filter_map(|pin| pin.get_mut("token")) {
+            resolve_files(token, directory);
         }
-        if let Some(Value::Object(pins)) = value.get_mut("plugins") {
-            for token in pins.values_mut().filter_map(|pin| pin.get_mut("token")) {
-                resolve_files(token, directory);
-            }
-        }
-        let hints = AddressHints::new(&value, path, env);
-        let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
-        let mut config = parser.config(value);
-        config.resolve_paths(directory);
-        let mut loaded = LoadedConfig::new(config, path, spans);
-        loaded.derived_address = parser.derived_address;
-        let locate = |error: ConfigError| {
-            let mut located = loaded.error(&error.path, error.message).with_help(error.help);
-            if parser.lacks_address && error.path == "node.interface" {
-                located.origin = DiagnosticOrigin::Network;
-            }
-            located
-        };
-        let errors = parser.errors.into_iter().map(locate).collect();
-        Self { loaded, errors }
     }
 
-    fn into_result(mut self) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        self.errors.sort_by_key(|error| error.line);
-        if self.errors.is_empty() { Ok(self.loaded) } else { Err(self.errors) }
+    let hints = AddressHints::new(&value, path, env);
+    let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
+    let config = parser.config(value);
+    let is_parsed = config.is_some();
+    let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
+    loaded.config.resolve_paths(directory);
+    loaded.derived_address = parser.derived_address;
+
+    let mut errors = Vec::new();
+    for error in parser.errors {
+        let mut located = loaded.error(&error.path, error.message).with_help(error.help);
+        if parser.lacks_address && error.path == "node.interface" {
+            located.origin = DiagnosticOrigin::Network;
+        }
+        errors.push(located);
     }
+
+    // Without the general settings, it is unknown which plugins are pinned, so none may be loaded.
+    if is_parsed && let Some(registry) = registry {
+        errors.extend(pin_and_validate(&mut loaded, registry));
+    }
+
+    errors.sort_by_key(|error| error.line);
+    if errors.is_empty() { Ok(loaded) } else { Err(errors) }
 }
 
 impl ConfigParser {
-    /// Parses a configuration. Topologies and hooks with errors are left out. If an error may concern
-    /// `[plugins]`, all topologies are left out, because it is unknown which plugins may be loaded.
-    fn config(&mut self, mut value: Value) -> Config {
+    /// Parses a configuration, leaving out the topologies that have errors. Returns `None` if the general settings
+    /// can't be parsed.
+    fn config(&mut self, mut value: Value) -> Option<Config> {
         if value.get("on_event").is_some_and(Value::is_object) {
-            self.report("on_event", [ConfigError::new("", "expected a list; write [[on_event]]")]);
+            self.errors.push(ConfigError::new("on_event", "expected a list; write [[on_event]]"));
         }
         self.expand_node(&mut value);
+
         let secret = value.get("secret").cloned();
         let topologies = take(&mut value, "topologies", Value::is_object);
         let hooks = take(&mut value, "on_event", Value::is_array);
-        let (config, errors) = cluster_sdk::config::parse_valid_parts::<Config>(value);
-        self.report("", errors);
-        let mut config = config.unwrap_or_default();
-        if secret.is_some() {
+
+        let config = self.part::<Config>("", value);
+        let hooks = hooks.as_ref().and_then(Value::as_array).map(|tables| self.hooks(tables));
+        let tables = topologies.as_ref().and_then(Value::as_object);
+        let mut topologies = tables.map(|tables| self.topologies(tables)).unwrap_or_default();
+        let mut config = config?;
+        config.on_event = hooks.unwrap_or_default();
+
+        if let Some(secret) = &secret {
             self.enable_detector(&mut config);
+            for topology in topologies.values_mut() {
+                topology.inherit_secret(secret);
+            }
         }
-        if self.is_valid("api") {
-            self.report("api", config.api.errors());
+        self.check_settings(&config);
+        if let Some(tables) = tables {
+            self.report("ready", config.ready.errors(tables));
         }
-        if let Some(dns) = &config.dns
-            && self.is_valid("dns")
-        {
+
+        // An invalid `secret` has its own error.
+        let has_detector = config.failure_detector.is_some() || secret.is_some();
+        for (name, topology) in &topologies {
+            self.report(&topology::path(name), topology.seed_errors(has_detector));
+        }
+
+        // These decide which plugins are loaded and what they are told, so the plugins' errors would mislead.
+        if ["cluster", "secret", "node", "plugins"].iter().all(|path| self.is_valid(path)) {
+            config.topologies = topologies;
+        }
+        Some(config)
+    }
+
+    /// Reports the errors in the general settings that their types don't rule out.
+    fn check_settings(&mut self, config: &Config) {
+        self.report("api", config.api.errors());
+        if let Some(dns) = &config.dns {
             self.report("dns", dns.errors());
         }
         // Roles need the failure detector, which an invalid `secret` doesn't enable.
-        if ["node", "secret", "failure_detector"].iter().all(|path| self.is_valid(path)) {
+        if self.is_valid("secret") {
             self.report("node", config.node_errors());
         }
-        if let Some(detector) = &config.failure_detector
-            && self.is_valid("failure_detector")
-        {
+        if let Some(detector) = &config.failure_detector {
             self.report("failure_detector", detector.errors());
         }
-        if let Some(Value::Array(hooks)) = hooks {
-            config.on_event = self.hooks(&hooks);
-        }
-        if let Some(Value::Object(topologies)) = topologies {
-            self.report("ready", config.ready.errors(&topologies));
-            let topologies = self.topologies(topologies);
-            // An invalid `secret` or `[failure_detector]` has its own error.
-            let has_detector =
-                config.failure_detector.is_some() || secret.is_some() || !self.is_valid("failure_detector");
-            for (name, topology) in &topologies {
-                self.report(&topology::path(name), topology.seed_errors(has_detector));
-            }
-            if self.is_valid("cluster")
-                && self.is_valid("secret")
-                && self.is_valid("node")
-                && !self.errors.iter().any(may_concern_plugins)
-            {
-                config.topologies = topologies;
-            }
-        }
-        if let Some(secret) = secret {
-            config.topologies.values_mut().for_each(|topology| topology.inherit_secret(&secret));
-        }
-        config
     }
 
     /// Adds the keys that follow from `service` and `port`.
@@ -316,7 +317,7 @@ impl ConfigParser {
 
     /// Makes `secret` the default of the failure detector.
     fn enable_detector(&mut self, config: &mut Config) {
-        if self.is_valid("secret") && !(1..=SECRETS_MAX).contains(&config.secret.len()) {
+        if !(1..=SECRETS_MAX).contains(&config.secret.len()) {
             self.report("secret", [ConfigError::new("", format!("must have 1 to {SECRETS_MAX} entries"))]);
         }
         if !self.is_valid("secret") {
@@ -328,12 +329,12 @@ impl ConfigParser {
         }
     }
 
-    fn topologies(&mut self, tables: Map<String, Value>) -> BTreeMap<TopologyName, TopologyConfig> {
+    fn topologies(&mut self, tables: &Map<String, Value>) -> BTreeMap<TopologyName, TopologyConfig> {
         let mut topologies = BTreeMap::new();
         for (name, table) in tables {
-            let path = key_path("topologies", &name);
-            let topology = self.part(&path, table);
-            match (TopologyName::try_new(&name), topology) {
+            let path = key_path("topologies", name);
+            let topology = self.part(&path, table.clone());
+            match (TopologyName::try_new(name), topology) {
                 (Ok(name), Some(topology)) if self.is_valid(&path) => drop(topologies.insert(name, topology)),
                 (Ok(_), _) => {}
                 (Err(error), _) => self.report(&path, [ConfigError::new("", error.to_string())]),
@@ -349,9 +350,7 @@ impl ConfigParser {
             let path = format!("on_event[{index}]");
             let Some(hook) = self.part::<HookConfig>(&path, table.clone()) else { continue };
             self.report(&path, hook.errors());
-            if self.is_valid(&path) {
-                hooks.push(hook.with_written(table));
-            }
+            hooks.push(hook.with_written(table));
         }
         hooks
     }
@@ -393,12 +392,6 @@ fn resolve_files(secret: &mut Value, directory: &Path) {
 fn take(value: &mut Value, key: &str, has_type: fn(&Value) -> bool) -> Option<Value> {
     let tables = value.as_object_mut()?;
     if tables.get(key).is_some_and(has_type) { tables.remove(key) } else { None }
-}
-
-/// Returns whether an error is in `[plugins]`, or in a section whose name may be a misspelled `plugins`.
-fn may_concern_plugins(error: &ConfigError) -> bool {
-    let section = error.path.split(['.', '[']).next().unwrap_or_default();
-    nearest(section, ["api", "cluster", "node", "plugins", "state", "topologies"]) == Some("plugins")
 }
 
 /// Returns the text of a file, or why it cannot be used.

@@ -1,4 +1,4 @@
-//! The configuration: one TOML file. All errors in it are reported together, with their lines.
+//! The configuration: one TOML file. Errors in it are reported with their lines.
 //!
 //! ```toml
 //! cluster = "shop"                       # part of each heartbeat: nodes of other clusters are ignored

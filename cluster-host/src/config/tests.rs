@@ -87,67 +87,87 @@ fn shows_no_secrets() {
 }
 
 #[test]
-fn reports_all_errors_together() {
+fn reports_the_first_error_of_each_part() {
     check(
         r#"
         clutser = "shop"
         [node]
         name = "app@"
-        atributes = {}
-        addresses = ["10.0.0.1:9000", "two words", ""]
-        [api]
-        listen = "0.0.0.0:80"
         [topologies.one]
         strategy = 5
         conect = "none"
-        opts = { restart = "sometimes", max_restart = 3, max_seconds = 0, isolation = { proces = {} }, dials_max = "4" }
-        prune = { after = "soon", holt = 1 }
         [topologies.two]
         strategy = "${STRATEGY}"
-        connect = { tcp = { isolation = { process = { hang_after = 0, memory = 1 } } } }
-        opts.retry = { first = "0s", last = "1m" }
-        opts.deadline = -5
         members_max = 0
         [topologies.three]
-        config = ["a"]
-        connect = { tcp = {}, exec = {} }
-        prune = "always"
+        connect = "none"
         [topologies."not good"]
         strategy = "x"
-        connect = "none"
-        [plugin]
         "#,
         &expect![[r#"
             host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
-            host.toml:4: node.name: node name "app@" is not of the form name@host
-            host.toml:5: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `roles`, `service`
-            host.toml:6: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
-            host.toml:6: node.addresses[2]: "" is not a valid address; write ip:port, host:port or a host
-            host.toml:8: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
-            host.toml:10: topologies.one.strategy: expected a string, found 5
-            host.toml:11: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
-            host.toml:12: topologies.one.opts.dials_max: expected a whole number from 1, found string "4": write the value itself, without quotes
-            host.toml:12: topologies.one.opts.isolation.proces: unknown key; did you mean `process`? possible: `process`
-            host.toml:12: topologies.one.opts.max_restart: unknown key; did you mean `max_restarts`? possible: `deadline`, `dials_max`, `isolation`, `list_interval`, `max_restarts`, `max_seconds`, `restart`, `restart_delay`, `retry`
-            host.toml:12: topologies.one.opts.max_seconds: expected a whole number from 1 to 4294967295, found 0
-            host.toml:12: topologies.one.opts.restart: `sometimes` is not possible here; possible: `permanent`, `transient`, `temporary`
-            host.toml:13: topologies.one.prune.after: "soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number of milliseconds
-            host.toml:13: topologies.one.prune.holt: unknown key; did you mean `hold`? possible: `after`, `hold`, `leaving`
-            host.toml:15: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
-            host.toml:16: topologies.two.connect.tcp.isolation.process.hang_after: must be at least 100ms
-            host.toml:16: topologies.two.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
-            host.toml:17: topologies.two.opts.retry.first: must be greater than 0
-            host.toml:17: topologies.two.opts.retry.last: unknown key; possible: `cap`, `first`
-            host.toml:18: topologies.two.opts.deadline: expected a duration such as "30s" or a number of milliseconds, found -5
-            host.toml:19: topologies.two.members_max: expected a whole number from 1, found 0
-            host.toml:20: topologies.three.strategy: missing: this key is required (name of a strategy in any plugin)
-            host.toml:21: topologies.three.config: expected a table, found a list
-            host.toml:22: topologies.three.connect: a topology has one connector, not `exec` and `tcp`
-            host.toml:23: topologies.three.prune: expected "never" or a table such as { after = "10s" }, found string "always"
-            host.toml:24: topologies."not good": topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
-            host.toml:27: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
+            host.toml:7: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
+            host.toml:9: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
+            host.toml:10: topologies.two.members_max: expected a whole number from 1, found 0
+            host.toml:11: topologies.three.strategy: missing: this key is required (name of a strategy in any plugin)
+            host.toml:13: topologies."not good": topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
         "#]],
     );
+}
+
+#[test]
+fn explains_each_invalid_option() {
+    let wrong = [
+        "node.name = 'app@'",
+        "node.atributes = {}",
+        "node = { name = 'a@h', addresses = ['10.0.0.1:9000', 'two words'] }",
+        "api.listen = '0.0.0.0:80'",
+        "api.probe_listen = ':4445'",
+        "ready.min_members = -1",
+        "topologies.a.strategy = 5",
+        "topologies.a.opts.dials_max = '4'",
+        "topologies.a.opts.isolation = { proces = {} }",
+        "topologies.a.opts.max_seconds = 0",
+        "topologies.a.opts.restart = 'sometimes'",
+        "topologies.a.opts.retry.first = '0s'",
+        "topologies.a.opts.deadline = -5",
+        "topologies.a.prune = 'always'",
+        "topologies.a.prune.after = 'soon'",
+        "topologies.a.prune.holt = 1",
+        "topologies.a.config = ['a']",
+        "topologies.a.connect = { tcp = {}, exec = {} }",
+        "topologies.a.connect.tcp.isolation.process.hang_after = 0",
+        "topologies.a.connect.tcp.isolation.process.memory = 1",
+        "on_event = [{ command = ['true'] }]",
+        "on_event = [{ post = 'pager.example' }]",
+        "on_event = [{ name = '../up' }]",
+    ];
+    expect![[r#"
+        host.toml:1: node.name: node name "app@" is not of the form name@host
+        host.toml:1: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `roles`, `service`
+        host.toml:1: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
+        host.toml:1: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
+        host.toml:1: api.probe_listen: ":4445" is not a valid address; use unix:PATH or ADDR:PORT, such as unix:/run/cluster-host.sock or 127.0.0.1:4444
+        host.toml:1: ready.min_members: expected a whole number from 0 to 4294967295, found -1
+        host.toml:1: topologies.a.strategy: expected a string, found 5
+        host.toml:1: topologies.a.opts.dials_max: expected a whole number from 1, found string "4": write the value itself, without quotes
+        host.toml:1: topologies.a.opts.isolation.proces: unknown key; did you mean `process`? possible: `process`
+        host.toml:1: topologies.a.opts.max_seconds: expected a whole number from 1 to 4294967295, found 0
+        host.toml:1: topologies.a.opts.restart: `sometimes` is not possible here; possible: `permanent`, `transient`, `temporary`
+        host.toml:1: topologies.a.opts.retry.first: must be greater than 0
+        host.toml:1: topologies.a.opts.deadline: expected a duration such as "30s" or a number of milliseconds, found -5
+        host.toml:1: topologies.a.prune: expected "never" or a table such as { after = "10s" }, found string "always"
+        host.toml:1: topologies.a.prune.after: "soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number of milliseconds
+        host.toml:1: topologies.a.prune.holt: unknown key; did you mean `hold`? possible: `after`, `hold`, `leaving`
+        host.toml:1: topologies.a.config: expected a table, found a list
+        host.toml:1: topologies.a.connect: a topology has one connector, not `exec` and `tcp`
+        host.toml:1: topologies.a.connect.tcp.isolation.process.hang_after: must be at least 100ms
+        host.toml:1: topologies.a.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
+        host.toml:1: on_event[0].name: missing: this key is required (unique name, under which the position of the hook is saved)
+        host.toml:1: on_event[0].post: "pager.example" is not a valid URL: it must begin with http:// or https://
+        host.toml:1: on_event[0].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
+    "#]]
+    .assert_eq(&wrong.map(|text| lines(&parse(text).unwrap_err())).concat());
 }
 
 #[test]
@@ -340,10 +360,15 @@ fn the_service_is_the_default_basename_of_pods() {
 #[test]
 fn reports_errors_in_the_plugins_section() {
     check(
-        "[plugins.desks]\nsha256 = 'abc'\n[plugins.chairs]\nsource = 'chairs.toml'\n",
+        "[plugins.desks]\nsha256 = 'abc'\n",
         &expect![[r#"
             host.toml:2: plugins.desks.sha256: "abc" is not a SHA-256 hash: write its 64 hexadecimal digits
-            host.toml:3: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.)
+        "#]],
+    );
+    check(
+        "[plugins.chairs]\nsource = 'chairs.toml'\n",
+        &expect![[r#"
+            host.toml:1: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.)
         "#]],
     );
 }
@@ -494,15 +519,6 @@ fn reads_the_conditions_of_readiness() {
         &expect![[r#"
             host.toml:1: ready.topologies[1]: there is no topology ofice; did you mean office?
             host.toml:1: ready.topologies[2]: there is no topology x
-        "#]],
-    );
-    check(
-        "[api]\nprobe_listen = \":4445\"\n[ready]\nmin_members = -1\nonce = \"yes\"\nafter = \"5s\"\n",
-        &expect![[r#"
-            host.toml:2: api.probe_listen: ":4445" is not a valid address; use unix:PATH or ADDR:PORT, such as unix:/run/cluster-host.sock or 127.0.0.1:4444
-            host.toml:4: ready.min_members: expected a whole number from 0 to 4294967295, found -1
-            host.toml:5: ready.once: expected true or false, found string "yes"
-            host.toml:6: ready.after: unknown key; possible: `min_members`, `once`, `require_peer`, `topologies`
         "#]],
     );
 }

@@ -49,7 +49,7 @@
 //!   members.
 //! - Each instance has its own thread and its own current-thread runtime of tokio. Types need not be `Send`.
 //! - A panic ends the instance, not the daemon. Log with `tracing`.
-//! - Configs are typed, and [`config::parse`] returns all errors. A [`Secret`] is never printed.
+//! - Configs are typed, and [`config::parse`] explains what is wrong with them. A [`Secret`] is never printed.
 //! - With a [`NameTemplate`], the configuration can set the names of nodes: `"{basename}@{ip}"`.
 //! - `cluster_sdk::http` (feature `http`) requests JSON APIs, with retries, pagination, limits, secrets and
 //!   proxies.

@@ -82,18 +82,27 @@ fn errors_show_the_fix() {
             multicast_addr: is empty; write a multicast group such as "233.252.1.32"
             cookie_env: has no effect together with cookie_file; remove one of them"#]],
     );
-    check(
-        StrategyKind::Gossip,
-        json!({
-            "port": 0, "multicast_adr": "230.1.1.251",
-            "multicast_addr": ["233.252.1.32", "x"], "secret": ["a", { "fil": "b" }],
-        }),
-        &expect![[r#"
-            multicast_addr[1]: invalid IPv4 address syntax
-            multicast_adr: unknown key; did you mean `multicast_addr`? possible: `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`
-            port: expected a whole number from 1 to 65535, found 0
-            secret[1]: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }"#]],
-    );
+    for (config, expected) in [
+        (
+            json!({ "multicast_addr": ["233.252.1.32", "x"] }),
+            expect!["multicast_addr[1]: invalid IPv4 address syntax"],
+        ),
+        (
+            json!({ "multicast_adr": "230.1.1.251" }),
+            expect![
+                "multicast_adr: unknown key; did you mean `multicast_addr`? possible: `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`"
+            ],
+        ),
+        (json!({ "port": 0 }), expect!["port: expected a whole number from 1 to 65535, found 0"]),
+        (
+            json!({ "secret": ["a", { "fil": "b" }] }),
+            expect![[
+                r#"secret[1]: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }"#
+            ]],
+        ),
+    ] {
+        check(StrategyKind::Gossip, config, &expected);
+    }
 }
 
 /// The check runs before the strategy starts.

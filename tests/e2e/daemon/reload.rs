@@ -174,7 +174,7 @@ fn a_changed_strategy_that_fails_keeps_the_nodes() {
     check_only_lost(&host, &[B]);
 }
 
-/// `reload` prints all errors. It also refuses changes that need a restart of the daemon.
+/// `reload` prints the errors. It also refuses changes that need a restart of the daemon.
 #[test]
 fn refuses_an_invalid_configuration() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -184,7 +184,7 @@ fn refuses_an_invalid_configuration() {
     let revision = wait_running(&host);
     for (config, parts) in [
         (
-            "[topologies.one]\nstrategy = 5\nconect = 1".to_owned(),
+            "[topologies]\none.strategy = 5\ntwo.conect = 1".to_owned(),
             &["host.toml:2: ", "host.toml:3: ", "conect"][..],
         ),
         (config(MANUAL, &[("one", &["nobody"], NONE)]), &["topologies.one.config.nodes[0]"]),

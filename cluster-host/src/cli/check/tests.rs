@@ -102,7 +102,7 @@ fn prints_a_summary_of_a_valid_configuration() {
 #[test]
 fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
     let text = "
-        clustre = 'x'
+        api.allow_writes = true
         [topologies.one]
         strategy = 'picky'
         config = { hots = ['a'],
@@ -129,9 +129,8 @@ fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
         text,
         ExitCode::FAILURE,
         &expect![[r#"
-            DIR/host.toml:2: clustre: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
+            DIR/host.toml:2: api.allow_writes: needs `token_file`, or `client_ca` in [api.tls]: otherwise any client could write
             DIR/host.toml:5: topologies.one.config.hots: unknown key; did you mean `hosts`? possible: `hosts`, `interval`
-            DIR/host.toml:6: topologies.one.config.interval: expected a whole number from 0 to 65535, found string "x"
             DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `hold`, `interval`, `port`
             DIR/host.toml:9: topologies.two.strategy: no plugin has the strategy "pickey": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); did you mean `picky`? possible: `picky`
             DIR/host.toml:10: topologies.two.connect: no plugin has the connector "tpc": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `exec`, `stdio`, `tcp`
@@ -266,7 +265,7 @@ fn json_of_a_valid_configuration_has_the_warnings_and_a_summary() {
 #[test]
 fn json_of_an_invalid_configuration_has_each_error_with_its_line_and_key() {
     let text = "
-        clustre = 'x'
+        topologies.two.stratgy = 'picky'
         [topologies.one]
         strategy = 'picky'
         config.hosts = ['a.b', 'c']
@@ -282,9 +281,9 @@ fn json_of_an_invalid_configuration_has_each_error_with_its_line_and_key() {
                 {
                   "file": "DIR/host.toml",
                   "line": 2,
-                  "path": "clustre",
+                  "path": "topologies.two.stratgy",
                   "message": "unknown key",
-                  "help": "did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`"
+                  "help": "did you mean `strategy`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`"
                 },
                 {
                   "file": "DIR/host.toml",

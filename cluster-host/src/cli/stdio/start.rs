@@ -32,7 +32,7 @@ pub(in crate::cli) fn load(
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let mut ignored = Vec::new();
-    // An unknown key hides the errors in the values of its table, so one pass is not enough.
+    // Parsing stops at the first error, so one pass is not enough.
     loop {
         let errors = match config::check_json(config.clone(), registry) {
             Ok(loaded) => {

@@ -35,7 +35,7 @@ fn reads_hooks_and_hides_their_values_in_debug_output() {
 }
 
 #[test]
-fn reports_all_errors_of_hooks_together() {
+fn reports_the_errors_of_all_hooks_together() {
     check(
         r#"
         clutser = "shop"
@@ -81,12 +81,8 @@ fn reports_all_errors_of_hooks_together() {
             host.toml:18: on_event[2].env.LD_PRELOAD: LD_* is never set
             host.toml:18: on_event[2].env.CLUSTER_NODE: variables that start with CLUSTER_ describe the event and cannot be set
             host.toml:19: on_event[2].pass_env[0]: LD_* is never passed on
-            host.toml:20: on_event[3].name: missing: this key is required (unique name, under which the position of the hook is saved)
             host.toml:22: on_event[3].event: unknown key; did you mean `events`? possible: `bearer`, `ca_file`, `client_cert`, `client_key`, `command`, `debounce`, `env`, `events`, `give_up_after`, `headers`, `name`, `nodes`, `pass_env`, `post`, `retry`, `timeout`, `topologies`
-            host.toml:24: on_event[4].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
-            host.toml:25: on_event[4].post: "pager.example" is not a valid URL: it must begin with http:// or https://
             host.toml:26: on_event[4].events[0]: `node_gone` is not possible here; did you mean `node_down`? possible: `node_discovered`, `node_up`, `node_down`, `node_left`, `node_updated`, `connect_failed`, `topology_changed`
-            host.toml:27: on_event[4].retry.first: must be greater than 0
         "#]],
     );
 }

@@ -177,7 +177,7 @@ impl LoadedPlugin {
         PluginError::parse_answer(code, &answer)
     }
 
-    /// Validates a config, and returns all errors.
+    /// Validates a config, and returns its errors.
     ///
     /// # Errors
     /// [`PluginError`] if the plugin has no such strategy or connector, or panics.

@@ -1,18 +1,12 @@
 //! Paths of values in a config.
 
-/// Step in the path of a value.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+use serde_json::Value;
+
+/// One step in the path of a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     Key(String),
     Index(usize),
-}
-
-/// Step in a path of serde.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Hint {
-    Step(Step),
-    /// Variant of an enum. It is a key only if the enum is written as a table.
-    Variant(Option<String>),
 }
 
 /// Returns the path of a key in the table at `parent`. Keys are quoted as in TOML.
@@ -39,4 +33,48 @@ pub(super) fn render(place: &[Step]) -> String {
         Step::Key(key) => key_path(&path, key),
         Step::Index(index) => format!("{path}[{index}]"),
     })
+}
+
+/// Converts the path of a key that serde has skipped.
+pub(super) fn steps_of_ignored(path: &serde_ignored::Path<'_>) -> Vec<Step> {
+    use serde_ignored::Path;
+
+    let (parent, step) = match path {
+        Path::Root => return Vec::new(),
+        Path::Seq { parent, index } => (parent, Some(Step::Index(*index))),
+        Path::Map { parent, key } => (parent, Some(Step::Key(key.clone()))),
+        Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => {
+            (parent, None)
+        }
+    };
+    let mut steps = steps_of_ignored(parent);
+    steps.extend(step);
+    steps
+}
+
+/// Follows serde's path as far as it exists in the config. Returns that place and its value.
+pub(super) fn locate<'a>(mut value: &'a Value, steps: &[Step]) -> (Vec<Step>, &'a Value) {
+    let mut place = Vec::new();
+    for step in steps {
+        // An enum is written as `{ variant = { … } }`, but serde doesn't always put the variant in the path.
+        if child(value, step).is_none()
+            && let Some(table) = value.as_object().filter(|table| table.len() == 1)
+            && let Some((variant, inner)) = table.iter().find(|(_, inner)| child(inner, step).is_some())
+        {
+            place.push(Step::Key(variant.clone()));
+            value = inner;
+        }
+
+        let Some(next) = child(value, step) else { break };
+        place.push(step.clone());
+        value = next;
+    }
+    (place, value)
+}
+
+fn child<'a>(value: &'a Value, step: &Step) -> Option<&'a Value> {
+    match step {
+        Step::Key(key) => value.get(key),
+        Step::Index(index) => value.get(index),
+    }
 }

@@ -1,9 +1,9 @@
-//! Walks a JSON schema, and reads allowed keys, descriptions and example values.
+//! Walks a JSON schema, and reads the allowed keys, their forms and their descriptions.
 #![cfg_attr(not(feature = "host"), allow(unreachable_pub, reason = "only `host` exports `SchemaNode`"))]
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::path::Step;
 
@@ -107,9 +107,11 @@ impl<'a> Subschemas<'a> {
         }))
     }
 
-    /// Returns the allowed keys of a table.
-    pub(super) fn keys(&self) -> BTreeSet<&'a str> {
-        self.0.iter().flat_map(|schema| schema.properties()).map(|(key, _)| key).collect()
+    /// Returns the allowed keys of a table, sorted.
+    pub(super) fn keys(&self) -> Vec<&'a str> {
+        let keys: BTreeSet<_> =
+            self.0.iter().flat_map(|schema| schema.properties()).map(|(key, _)| key).collect();
+        Vec::from_iter(keys)
     }
 
     /// Returns the first line of the documentation of the field, without a sentence that continues in the
@@ -137,35 +139,6 @@ impl<'a> Subschemas<'a> {
         }
         forms.into_iter().collect()
     }
-
-    /// Returns candidates that may replace an invalid or missing value, from the most likely one.
-    pub(super) fn substitutes(&self) -> Vec<Value> {
-        let mut values: Vec<Value> = Vec::new();
-        for &schema in &self.0 {
-            let given = ["default", "const"].into_iter().filter_map(|word| schema.get(word));
-            let listed = ["enum", "examples"].into_iter().filter_map(|word| schema.list(word).next());
-            values.extend(given.chain(listed).cloned());
-            values.extend(schema.types().filter_map(|name| substitute(name, schema)));
-        }
-        // Some types check more than their schema, such as names of nodes and addresses.
-        values.extend([
-            json!("a@b"),
-            json!("0.0.0.0:0"),
-            json!(1),
-            json!(false),
-            json!([]),
-            json!({}),
-            json!(""),
-        ]);
-        let mut seen = Vec::new();
-        values.retain(|value| {
-            !seen.contains(value) && {
-                seen.push(value.clone());
-                true
-            }
-        });
-        values
-    }
 }
 
 fn form(name: &str, schema: SchemaNode<'_>) -> Option<String> {
@@ -183,21 +156,6 @@ fn form(name: &str, schema: SchemaNode<'_>) -> Option<String> {
                 format!("a table with `{}`", keys.join("`, `"))
             }
         }
-        _ => return None,
-    })
-}
-
-fn substitute(name: &str, schema: SchemaNode<'_>) -> Option<Value> {
-    Some(match name {
-        "string" => match schema.get("format").and_then(Value::as_str) {
-            Some("ipv4" | "ip") => json!("0.0.0.0"),
-            Some("ipv6") => json!("::"),
-            _ => json!("x"),
-        },
-        "integer" | "number" => schema.get("minimum").cloned().unwrap_or_else(|| json!(0)),
-        "boolean" => json!(false),
-        "array" => json!([]),
-        "object" => json!({}),
         _ => return None,
     })
 }

@@ -1,64 +1,65 @@
-//! Converts errors of serde to messages for users.
+//! Classifies serde's errors, and rewords them for users.
 
 use serde_path_to_error::{Path, Segment};
 
-use super::path::{Hint, Step};
+use super::path::Step;
 
 /// Maximum length of a value in a message.
 const FOUND_CHARS_MAX: usize = 60;
 
-/// Error of serde.
+/// An error that serde has raised.
 #[derive(Debug)]
-pub(super) struct SerdeError {
-    /// Place of the error, if serde provides it.
-    pub(super) place: Vec<Hint>,
-    pub(super) kind: Kind,
+pub(super) struct SerdeError<'a> {
+    /// Where it happened, as far as serde knows.
+    pub(super) steps: Vec<Step>,
+    pub(super) kind: Kind<'a>,
 }
 
 #[derive(Debug)]
-pub(super) enum Kind {
-    /// The last step of `place` is an unknown key. `possible` are the keys that its table allows.
-    UnknownKey { possible: Vec<String> },
-    /// The table at `place` lacks this required key.
-    MissingKey(String),
+pub(super) enum Kind<'a> {
+    /// The last step is an unknown key. `possible` are the keys that its table allows.
+    UnknownKey { possible: Vec<&'a str> },
+    /// The table lacks this required key.
+    MissingKey(&'a str),
     /// The value is not one of these words.
-    UnknownVariant { found: String, possible: Vec<String> },
+    UnknownVariant { found: &'a str, possible: Vec<&'a str> },
     /// The value matches no variant of an untagged enum.
     NoForm,
-    /// Other error, with a message for users.
+    /// Any other error, with a message for users.
     Other(String),
 }
 
-impl SerdeError {
-    /// Recognizes the error by its text, because serde provides nothing else. Unknown texts are not changed.
-    pub(super) fn new(text: &str, path: &Path) -> Self {
-        let mut place: Vec<Hint> = path.iter().map_while(hint).collect();
-        let first = quoted(text).next().unwrap_or_default().to_owned();
-        let others = || quoted(text).skip(1).map(str::to_owned).collect();
+impl<'a> SerdeError<'a> {
+    /// Recognizes the error by its text, because serde provides nothing else. Unfamiliar texts pass through.
+    pub(super) fn new(text: &'a str, path: &Path) -> Self {
+        let mut steps: Vec<Step> = path.iter().map_while(step).collect();
+        let mut words = quoted(text);
+        let first = words.next().unwrap_or_default();
+
         let kind = if text.starts_with("unknown field `") {
-            let key = Hint::Step(Step::Key(first));
-            if place.last() != Some(&key) {
-                place.push(key);
+            // In a flattened table, the path stops short of the key.
+            let key = Step::Key(first.to_owned());
+            if steps.last() != Some(&key) {
+                steps.push(key);
             }
-            Kind::UnknownKey { possible: others() }
+            Kind::UnknownKey { possible: words.collect() }
         } else if text.starts_with("missing field `") {
             Kind::MissingKey(first)
         } else if text.starts_with("unknown variant `") {
-            Kind::UnknownVariant { found: first, possible: others() }
+            Kind::UnknownVariant { found: first, possible: words.collect() }
         } else if text.starts_with("data did not match any variant of untagged enum") {
             Kind::NoForm
         } else {
             Kind::Other(in_words(text))
         };
-        Self { place, kind }
+        Self { steps, kind }
     }
 }
 
-fn hint(segment: &Segment) -> Option<Hint> {
+fn step(segment: &Segment) -> Option<Step> {
     match segment {
-        Segment::Seq { index } => Some(Hint::Step(Step::Index(*index))),
-        Segment::Map { key } => Some(Hint::Step(Step::Key(key.clone()))),
-        Segment::Enum { variant } => Some(Hint::Variant(Some(variant.clone()))),
+        Segment::Seq { index } => Some(Step::Index(*index)),
+        Segment::Map { key } | Segment::Enum { variant: key } => Some(Step::Key(key.clone())),
         Segment::Unknown => None,
     }
 }

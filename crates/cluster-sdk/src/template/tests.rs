@@ -117,9 +117,9 @@ fn invalid_templates_have_errors_with_suggestions() {
 
 #[test]
 fn invalid_template_is_an_error_of_the_config() {
-    let errors = config::parse::<Config>(json!({ "name": "{ipp}@{ip}", "regoin": "eu" })).unwrap_err();
+    let errors = config::parse::<Config>(json!({ "name": "{ipp}@{ip}", "region": "eu" })).unwrap_err();
     let errors: Vec<_> = errors.iter().map(|error| error.path.as_str()).collect();
-    assert_eq!(errors, ["name", "regoin"]);
+    assert_eq!(errors, ["name"]);
     let schema = schemars::schema_for!(Config);
     let name = &schema.as_value()["properties"]["name"];
     assert_eq!(name["title"], "template of {basename} {id} {ip} {tag.NAME}");

@@ -6,7 +6,7 @@ use cluster_sdk::{
 use super::*;
 use crate::IpFamily;
 
-/// Returns all errors of a config.
+/// Returns the errors of a config.
 fn errors<S: Discover>(config: Value) -> Vec<String> {
     let found = match config::parse::<S::Config>(config) {
         Ok(config) => S::validate(&config, &LocalNode::default()),
@@ -46,12 +46,12 @@ fn has_the_options_and_defaults_of_libcluster() {
 
 #[test]
 fn reports_missing_and_misspelled_keys() {
-    let found = errors::<Dns>(json!({ "quary": "app", "poll_interval": 5000 }));
-    assert!(found.iter().any(|error| error.contains("did you mean `query`")), "{found:#?}");
-    assert!(found.iter().any(|error| error.contains("did you mean `polling_interval`")), "{found:#?}");
-    let found = errors::<KubernetesDnsSrv>(json!({ "service": "app" }));
-    for key in ["namespace", "application_name"] {
-        assert!(found.iter().any(|error| error.contains(key)), "{found:#?}");
+    for (found, part) in [
+        (errors::<Dns>(json!({ "quary": "app" })), "did you mean `query`"),
+        (errors::<Dns>(json!({ "query": "app", "poll_interval": 5000 })), "did you mean `polling_interval`"),
+        (errors::<KubernetesDnsSrv>(json!({ "service": "app" })), "namespace: missing"),
+    ] {
+        assert!(found.len() == 1 && found[0].contains(part), "{found:#?}");
     }
 }
 

@@ -345,14 +345,13 @@ fn refuses_contradictory_options() {
     assert_eq!(paths(wrong), ["versions", "server_name_indication", "password"]);
     assert!(parse(json!({ "verify": "verify_none" })).validate().is_empty());
 
-    let errors = config::parse::<TlsConfig>(json!({
-        "verify": "verify_pear", "server_name_indication": true, "secure_renegotiate": true,
-    }));
-    let errors = errors.unwrap_err().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-    for word in
-        ["verify_peer", "a name in quotes, or false to disable the check", "secure_renegotiate: unknown key"]
-    {
-        assert!(errors.contains(word), "{errors}");
+    for (wrong, part) in [
+        (json!({ "verify": "verify_pear" }), "verify_peer"),
+        (json!({ "server_name_indication": true }), "a name in quotes, or false to disable the check"),
+        (json!({ "secure_renegotiate": true }), "secure_renegotiate: unknown key"),
+    ] {
+        let errors = config::parse::<TlsConfig>(wrong).unwrap_err();
+        assert!(errors[0].to_string().contains(part), "{errors:?}");
     }
 }
 
