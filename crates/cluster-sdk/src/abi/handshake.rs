@@ -32,15 +32,15 @@ pub const FLAG_PANIC_UNWIND: u32 = 1;
 /// Flag: the plugin was built from the same repository as its SDK. Such plugins run inside the daemon by default.
 /// Other plugins must not set it.
 pub const FLAG_SHIPPED: u32 = 2;
-/// Directories of these plugins, next to that of the SDK.
+/// Directories of these plugins, relative to the root of the repository.
 const SHIPPED: [&str; 7] = [
-    "strategy-basic",
-    "strategy-dns",
-    "strategy-ec2",
+    "plugins/strategy-basic",
+    "plugins/strategy-dns",
+    "plugins/strategy-ec2",
     "strategy-epmd",
     "strategy-gossip",
     "strategy-k8s",
-    "strategy-postgres",
+    "plugins/strategy-postgres",
 ];
 /// Size of a [`Handshake`] in bytes, in all versions.
 pub const HANDSHAKE_BYTES: usize = 840;
@@ -314,26 +314,22 @@ const CPU_FEATURES_BUILT_FOR: u64 = (cfg!(target_feature = "sse4.2") as u64)
 
 /// Whether the directory of a crate is one of [`SHIPPED`]. Only the compiler runs this, so no file has the path.
 const fn is_shipped(directory: &str) -> bool {
-    let ((parent, name), (own_parent, _)) = (split_path(directory), split_path(env!("CARGO_MANIFEST_DIR")));
+    let own = env!("CARGO_MANIFEST_DIR");
+    let root_bytes = own.len().saturating_sub("crates/cluster-sdk".len());
+    let (Some((own_root, _)), Some((root, name))) =
+        (own.split_at_checked(root_bytes), directory.split_at_checked(root_bytes))
+    else {
+        return false;
+    };
+
     let mut shipped = SHIPPED.as_slice();
     while let [first, rest @ ..] = shipped {
         if is_equal(name, first) {
-            return is_equal(parent, own_parent);
+            return is_equal(root, own_root);
         }
         shipped = rest;
     }
     false
-}
-
-/// Splits a path after its last slash.
-const fn split_path(path: &str) -> (&str, &str) {
-    let mut parent = path.as_bytes();
-    while let [before @ .., last] = parent
-        && *last != b'/'
-    {
-        parent = before;
-    }
-    path.split_at(parent.len())
 }
 
 pub(crate) const fn is_equal(a: &str, b: &str) -> bool {
