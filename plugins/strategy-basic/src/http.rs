@@ -285,6 +285,10 @@ impl Http {
         ctx.count("pages", 1);
         ctx.count("unchanged_pages", u64::from(page.is_unchanged()));
         let parsed = parser::parse_page(page.bytes(), &self.mapping)?;
+        // `[*]` also selects the values of an object, so an error in place of the list would pass for a page.
+        if parsed.is_keyed && nodes.as_ref().is_some_and(|earlier| !earlier.is_keyed) {
+            return Err(ParseError::ChangedShape);
+        }
         nodes.get_or_insert_default().extend(parsed);
         Ok(())
     }

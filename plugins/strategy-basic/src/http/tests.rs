@@ -192,7 +192,11 @@ fn a_page_without_items_is_empty_if_another_page_has_the_list() {
     assert_eq!(wait_names(&host, &["a@h", "b@h"]).completeness, Completeness::Complete);
     assert_eq!(host.wait_for_status(|status| status.health == Health::Running).unwrap().reason, None);
 
-    for error in [r#"{ "message": "rate limit exceeded" }"#, r#"{ "items": "rate limit exceeded" }"#] {
+    for error in [
+        r#"{ "message": "rate limit exceeded" }"#,
+        r#"{ "items": "rate limit exceeded" }"#,
+        r#"{ "items": { "error": "rate limit exceeded" } }"#,
+    ] {
         let (host, _server) = start_with(error, "$.items[*]");
         assert_eq!(wait_names(&host, &["a@h", "b@h"]).completeness, Completeness::Partial);
     }

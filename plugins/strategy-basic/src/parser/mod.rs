@@ -65,6 +65,8 @@ pub(crate) struct ParsedNodes {
     nodes: Vec<Node>,
     /// Whether nodes may be missing from the list.
     pub(crate) is_partial: bool,
+    /// Whether the items are the values of an object, rather than a list.
+    pub(crate) is_keyed: bool,
     /// Key with which the last page announces another page.
     pub(crate) next_page: Option<String>,
     /// A problem that didn't keep the list from being read.
@@ -98,6 +100,9 @@ pub(crate) enum ParseError {
     /// The list of the items is missing.
     #[error("expected a list for {0:?}, found {1}")]
     NoList(String, &'static str),
+    /// A page has an object where the earlier ones had a list.
+    #[error("expected a list as on the earlier pages, found an object")]
+    ChangedShape,
     /// The key `partial` has a wrong type.
     #[error("partial: expected a boolean, found {0}")]
     Partial(&'static str),
@@ -109,7 +114,9 @@ impl ParseError {
         let reason = Reason::from(self.to_string());
         match self {
             Self::NoList(..) => reason.with_help("set select to the JSONPath of the items"),
-            Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) | Self::Partial(_) => reason,
+            Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) | Self::ChangedShape | Self::Partial(_) => {
+                reason
+            }
         }
     }
 }
@@ -127,6 +134,7 @@ impl ParsedNodes {
         self.nodes.extend(page.nodes);
         self.invalid.extend(page.invalid);
         self.is_partial |= page.is_partial;
+        self.is_keyed |= page.is_keyed;
         self.next_page = page.next_page;
         self.item_error_count += page.item_error_count;
         let room = ITEM_ERRORS_MAX.saturating_sub(self.item_errors.len());
@@ -259,6 +267,9 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         other => return Err(ParseError::Partial(type_name(other))),
     };
     let mut found = ParsedNodes { is_partial, next_page: next_page(document), ..ParsedNodes::default() };
+    if let Some(Selection(path)) = &mapping.select {
+        found.is_keyed = path.list(document).is_some_and(Value::is_object);
+    }
     found.nodes.reserve(list.len());
     for (index, item) in list.iter().enumerate() {
         found.note_fields(item, mapping);
