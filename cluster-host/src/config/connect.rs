@@ -60,7 +60,8 @@ pub struct ConnectorConfig {
 /// assert_eq!(format!("{config:?}"), r#"{"port": "***", "secret": "***"}"#);
 /// # Ok::<(), serde_json::Error>(())
 /// ```
-#[derive(Clone, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default, Deserialize)]
+#[serde(transparent)]
 pub struct PluginConfig(Map<String, Value>);
 
 const NONE: &str = "none";
@@ -204,32 +205,8 @@ impl PluginConfig {
     }
 }
 
-impl From<Map<String, Value>> for PluginConfig {
-    fn from(config: Map<String, Value>) -> Self {
-        Self(config)
-    }
-}
-
 impl fmt::Debug for PluginConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.0.keys().map(|key| (key, "***"))).finish()
-    }
-}
-
-impl<'de> Deserialize<'de> for PluginConfig {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Map::deserialize(deserializer).map(Self)
-    }
-}
-
-impl JsonSchema for PluginConfig {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "PluginConfig".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "object", "additionalProperties": true })
     }
 }

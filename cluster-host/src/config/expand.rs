@@ -20,28 +20,22 @@ impl<'a> Expander<'a> {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
             expanded.push_str(before);
-            rest = match after.chars().next() {
-                Some('$') => {
-                    expanded.push('$');
-                    after.strip_prefix('$').unwrap_or_default()
-                }
-                Some('{') => {
-                    let inner = after.strip_prefix('{').unwrap_or_default();
-                    let (reference, after) =
-                        inner.split_once('}').ok_or("`${` without `}`; write `$$` for a plain `$`")?;
-                    let value = self.value(reference)?;
-                    self.bytes_left = self
-                        .bytes_left
-                        .checked_sub(value.len())
-                        .ok_or_else(|| format!("variables add more than {EXPANDED_BYTES_MAX} bytes"))?;
-                    expanded.push_str(&value);
-                    after
-                }
-                Some(_) | None => {
-                    expanded.push('$');
-                    after
-                }
+            let Some(inner) = after.strip_prefix('{') else {
+                // Both `$$` and a lone `$` stand for one dollar sign.
+                expanded.push('$');
+                rest = after.strip_prefix('$').unwrap_or(after);
+                continue;
             };
+
+            let (reference, after) =
+                inner.split_once('}').ok_or("`${` without `}`; write `$$` for a plain `$`")?;
+            let value = self.value(reference)?;
+            self.bytes_left = self
+                .bytes_left
+                .checked_sub(value.len())
+                .ok_or_else(|| format!("variables add more than {EXPANDED_BYTES_MAX} bytes"))?;
+            expanded.push_str(&value);
+            rest = after;
         }
         expanded.push_str(rest);
         Ok(expanded)

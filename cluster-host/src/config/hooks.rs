@@ -18,7 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 
-use super::{connect::PluginConfig, options::Retry};
+use super::options::Retry;
 
 /// Limit of the hooks.
 pub const HOOKS_MAX: usize = 64;
@@ -38,7 +38,7 @@ const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 
 /// `[[on_event]]`: a command or a POST request for each event. Events are delivered in order, and repeated
 /// until they succeed.
-#[derive(Clone, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HookConfig {
@@ -48,24 +48,18 @@ pub struct HookConfig {
     pub name: String,
     /// Program and arguments. The program receives the event as JSON on its standard input. Exit code 0 is
     /// success.
-    #[serde(default)]
     pub command: Option<Vec<String>>,
     /// URL that receives each event as a POST request. A status from 200 to 299 is success.
-    #[serde(default)]
     pub post: Option<Url>,
     /// Kinds of events. Default: all.
-    #[serde(default)]
     pub events: Option<Vec<EventName>>,
     /// Only events of these topologies and of their members.
-    #[serde(default)]
     pub topologies: Option<Vec<String>>,
     /// Only events of nodes whose name matches one of these patterns. `*` matches any characters, `?` matches
     /// one.
-    #[serde(default)]
     pub nodes: Option<Vec<String>>,
     /// Time without a matching event after which the hook runs once, with all members. It also runs at the start. Set it if the
     /// hook rewrites a file. Example: "200ms". Default: the hook runs for each event.
-    #[serde(default)]
     pub debounce: Option<ConfigDuration>,
     /// Time limit of one attempt. A command that exceeds it is killed, together with the processes that it
     /// started.
@@ -76,7 +70,6 @@ pub struct HookConfig {
     pub retry: Retry,
     /// Time after which an event that fails is skipped. Skipped events are counted and logged. Default: the
     /// hook repeats the event indefinitely, and later events wait.
-    #[serde(default)]
     pub give_up_after: Option<ConfigDuration>,
     /// For `command`: environment variables, in addition to `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
     /// `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` of the daemon.
@@ -91,20 +84,13 @@ pub struct HookConfig {
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
     /// For `post`: token for the header `authorization: Bearer TOKEN`.
-    #[serde(default)]
     pub bearer: Option<Secret>,
     /// For `post`: PEM file with the CA certificates that verify the server. Default: those of the system.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// For `post`: PEM file with the client certificate.
-    #[serde(default)]
     pub client_cert: Option<PathBuf>,
     /// For `post`: PEM file with the private key of `client_cert`.
-    #[serde(default)]
     pub client_key: Option<PathBuf>,
-    /// The table in the file. Two hooks are equal if their tables are equal.
-    #[serde(skip)]
-    written: PluginConfig,
 }
 
 /// Kind of an event.
@@ -158,13 +144,6 @@ pub(super) fn errors(hooks: &[Value]) -> Vec<ConfigError> {
 }
 
 impl HookConfig {
-    /// Sets the table in the file.
-    #[must_use]
-    pub(super) fn with_written(mut self, written: &Value) -> Self {
-        self.written = written.as_object().cloned().unwrap_or_default().into();
-        self
-    }
-
     /// Returns the environment of the command.
     pub(crate) fn environment(&self) -> Environment<'_> {
         Environment { env: &self.env.0, pass_env: &self.pass_env }
@@ -277,17 +256,9 @@ impl HookConfig {
 }
 
 impl fmt::Debug for HookConfig {
-    /// Shows only the keys: arguments may be secrets.
+    /// Shows only the name, because arguments may be secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, written, .. } = self;
-        f.debug_struct("HookConfig").field("name", name).field("written", written).finish_non_exhaustive()
-    }
-}
-
-impl PartialEq for HookConfig {
-    /// Compares the tables in the file, not the secrets in other files.
-    fn eq(&self, other: &Self) -> bool {
-        self.written == other.written
+        f.debug_struct("HookConfig").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

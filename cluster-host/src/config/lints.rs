@@ -3,7 +3,7 @@
 use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
 
 use super::{
-    Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, ReadyConfig, TopologyConfig,
+    Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, TopologyConfig,
     installation::warn_about_installation,
     node::{ROLE_HELP, role_like_tag},
     secrets::{KEYGEN_HELP, warn_about_secrets},
@@ -43,8 +43,14 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     warn_about_hooks(&loaded.config, &mut warn);
     for (index, (name, topology)) in topologies.iter().enumerate() {
         let path = topology::path(name);
-        if let Some(Deadlock { message, help }) = readiness_deadlock(&loaded.config.ready, topology) {
-            warn(&path, message, &help);
+        let min_members = loaded.config.ready.min_members;
+        if min_members > 1
+            && let Some((cause, help)) = ready_only_source(topology)
+        {
+            let message = format!(
+                "`ready.min_members` is {min_members}, but {cause}, so all pods may wait for each other"
+            );
+            warn(&path, message, help);
         }
         if topology.has_seeds() && !topology.failure_detector {
             let message = "has no effect, because members that are learned from seeds are always watched";
@@ -222,54 +228,32 @@ fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> 
         && !topology.shares_connector(other)
 }
 
-/// Each node may wait for the others to be ready.
-struct Deadlock {
-    message: String,
-    help: String,
-}
-
-/// Finds topologies for which readiness waits, but whose strategy may report only nodes that are ready.
-fn readiness_deadlock(ready: &ReadyConfig, topology: &TopologyConfig) -> Option<Deadlock> {
-    if ready.min_members <= 1 {
-        return None;
-    }
-    let publish = "set `publishNotReadyAddresses: true` in the headless Service";
-    let members = format!("`ready.min_members` is {}, but", ready.min_members);
-    let (message, help) = match topology.strategy.as_str() {
+/// If a strategy may report only nodes that are ready, returns why, and how to change that. A node that needs other
+/// members to become ready would deadlock with them.
+fn ready_only_source(topology: &TopologyConfig) -> Option<(&'static str, &'static str)> {
+    let option = |key| topology.config.get(key).and_then(|value| value.as_str());
+    match topology.strategy.as_str() {
         "kubernetes" => {
-            let is = |key, value| topology.config.get(key).and_then(|set| set.as_str()) == Some(value);
-            let default_is_all =
-                topology.config.get("include").is_none() && is("kubernetes_ip_lookup_mode", "pods");
-            if is("include", "all") || default_is_all {
-                return None;
-            }
-            let include = "set `include = \"all\"` in `config`";
-            // With "serving", only the readiness probe of a pod counts.
-            let help = if is("include", "serving") {
-                include.to_owned()
-            } else {
-                format!("{include}, or {publish}")
+            let help = match option("include") {
+                Some("all") => return None,
+                // In this mode, "all" is the default.
+                None if option("kubernetes_ip_lookup_mode") == Some("pods") => return None,
+                // Only the pod's readiness probe counts here, so changing the Service wouldn't help.
+                Some("serving") => "set `include = \"all\"` in `config`",
+                _ => {
+                    "set `include = \"all\"` in `config`, or set `publishNotReadyAddresses: true` in the headless Service"
+                }
             };
-            (
-                format!(
-                    "{members} this strategy reports only ready pods, so all pods may wait for each other"
-                ),
-                help,
-            )
+            Some(("this strategy reports only ready pods", help))
         }
-        "dns" => {
-            let message = "the name may be a headless Service, which has addresses only for ready pods, so all pods may wait for each other";
-            (
-                format!("{members} {message}"),
-                "if it is one, set `publishNotReadyAddresses: true` in it".to_owned(),
-            )
-        }
-        "kubernetes_dns" | "kubernetes_dns_srv" => {
-            let message =
-                "a headless Service has addresses only for ready pods, so all pods may wait for each other";
-            (format!("{members} {message}"), publish.to_owned())
-        }
-        _ => return None,
-    };
-    Some(Deadlock { message, help })
+        "dns" => Some((
+            "the name may be a headless Service, which has addresses only for ready pods",
+            "if it is one, set `publishNotReadyAddresses: true` in it",
+        )),
+        "kubernetes_dns" | "kubernetes_dns_srv" => Some((
+            "a headless Service has addresses only for ready pods",
+            "set `publishNotReadyAddresses: true` in the headless Service",
+        )),
+        _ => None,
+    }
 }

@@ -350,7 +350,7 @@ impl ConfigParser {
             let path = format!("on_event[{index}]");
             let Some(hook) = self.part::<HookConfig>(&path, table.clone()) else { continue };
             self.report(&path, hook.errors());
-            hooks.push(hook.with_written(table));
+            hooks.push(hook);
         }
         hooks
     }

@@ -1,9 +1,9 @@
 //! `[node]`: the local node.
 
-use std::{collections::BTreeMap, fmt::Display, net::IpAddr, num::NonZeroU16};
+use std::{collections::BTreeMap, net::IpAddr, num::NonZeroU16};
 
 use cluster_core::{MAINTENANCE_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE};
-use cluster_sdk::LocalNode;
+use cluster_sdk::{ConfigError, LocalNode, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -35,11 +35,9 @@ pub struct NodeConfig {
     #[schemars(with = "Option<String>")]
     pub service: Option<String>,
     /// Port of the application. The node announces it with the address of this machine.
-    #[serde(default)]
     pub port: Option<NonZeroU16>,
     /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: `$POD_IP`,
     /// or the IPv4 address of the last start, or else the one that leads to the seeds. Loopback and container bridges don't count.
-    #[serde(default)]
     pub interface: Option<String>,
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
@@ -50,16 +48,13 @@ pub struct NodeConfig {
     )]
     pub name: NodeName,
     /// Attributes that the other nodes receive.
-    #[serde(default, deserialize_with = "attributes")]
-    #[schemars(with = "BTreeMap<String, String>")]
+    #[serde(default)]
     pub attributes: BTreeMap<String, String>,
     /// Addresses of the node (`ip:port`, `host:port` or a host), the preferred one first. Set it behind NAT. Default:
     /// the address of this machine, if `port` is set.
-    #[serde(default, deserialize_with = "addresses")]
-    #[schemars(with = "Vec<String>")]
+    #[serde(default)]
     pub addresses: Vec<String>,
     /// Check of the application. The node is `up` only while it passes.
-    #[serde(default)]
     pub check: Option<CheckConfig>,
     /// Roles that the node has while their checks pass, such as `roles.primary = "http://127.0.0.1:8008/primary"`. Each is
     /// a URL, or a table with the keys of `check`. A role has the same DNS name as a tag, but is never stale.
@@ -69,6 +64,34 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns the errors in the attributes, the addresses and the check.
+    pub(super) fn errors(&self) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        for (key, count, limit) in [
+            ("attributes", self.attributes.len(), ATTRIBUTES_MAX),
+            ("addresses", self.addresses.len(), ADDRESSES_MAX),
+        ] {
+            if count > limit {
+                errors.push(ConfigError::new(key, format!("{count} {key}, but the limit is {limit}")));
+            }
+        }
+
+        for (key, value) in &self.attributes {
+            if let Some(message) = attribute_error(key, value) {
+                errors.push(ConfigError::new(key_path("attributes", key), message));
+            }
+        }
+        for (index, address) in self.addresses.iter().enumerate() {
+            if let Some(problem) = address_error(address) {
+                errors
+                    .push(ConfigError::new(format!("addresses[{index}]"), format!("{address:?} {problem}")));
+            }
+        }
+
+        errors.extend(self.check.iter().flat_map(CheckConfig::errors).map(|error| error.within("check")));
+        errors
+    }
+
     /// Returns the port at which the application listens.
     pub(crate) fn application_port(&self) -> Option<u16> {
         let of_check = self.check.as_ref().and_then(CheckConfig::port);
@@ -174,54 +197,4 @@ fn node_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeName, D::
         name = format!("{name}@{}", rustix::system::uname().nodename().to_string_lossy());
     }
     NodeName::try_new(&name).map_err(D::Error::custom)
-}
-
-fn attributes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
-    let attributes = BTreeMap::<AttributeKey, AttributeValue>::deserialize(deserializer)?;
-    limited::<_, D::Error>(attributes.len(), ATTRIBUTES_MAX, "attributes")?;
-    Ok(attributes.into_iter().map(|(key, value)| (key.0, value.0)).collect())
-}
-
-fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    let addresses = Vec::<NodeAddress>::deserialize(deserializer)?;
-    limited::<_, D::Error>(addresses.len(), ADDRESSES_MAX, "addresses")?;
-    Ok(addresses.into_iter().map(|address| address.0).collect())
-}
-
-fn limited<W: Display, E: Error>(count: usize, most: usize, what: W) -> Result<(), E> {
-    if count <= most {
-        Ok(())
-    } else {
-        Err(E::custom(format_args!("{count} {what}, but the limit is {most}")))
-    }
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct AttributeKey(String);
-struct AttributeValue(String);
-struct NodeAddress(String);
-
-impl<'de> Deserialize<'de> for AttributeKey {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let key = String::deserialize(deserializer)?;
-        attribute_error(&key, "").map_or(Ok(Self(key)), |error| Err(D::Error::custom(error)))
-    }
-}
-
-impl<'de> Deserialize<'de> for AttributeValue {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = String::deserialize(deserializer)?;
-        limited::<_, D::Error>(value.len(), ATTRIBUTE_BYTES_MAX, "bytes")?;
-        Ok(Self(value))
-    }
-}
-
-impl<'de> Deserialize<'de> for NodeAddress {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let address = String::deserialize(deserializer)?;
-        match address_error(&address) {
-            None => Ok(Self(address)),
-            Some(error) => Err(D::Error::custom(format_args!("{address:?} {error}"))),
-        }
-    }
 }

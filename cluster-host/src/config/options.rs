@@ -166,34 +166,6 @@ impl Default for Options {
     }
 }
 
-impl Restart {
-    /// Returns the value in the configuration.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use cluster_host::config::{Options, Restart};
-    ///
-    /// assert_eq!(Options::default().restart.as_str(), "permanent");
-    /// assert_eq!(serde_json::from_value::<Restart>("transient".into())?, Restart::Transient);
-    /// # Ok::<(), serde_json::Error>(())
-    /// ```
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Permanent => "permanent",
-            Self::Transient => "transient",
-            Self::Temporary => "temporary",
-        }
-    }
-}
-
-impl fmt::Display for Restart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
 impl Default for Retry {
     fn default() -> Self {
         let Backoff { first, cap } = Backoff::default();

@@ -3,7 +3,7 @@
 use cluster_core::TopologyName;
 use cluster_sdk::config::{ConfigError, nearest};
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must pass its check
@@ -16,7 +16,6 @@ pub struct ReadyConfig {
     pub min_members: u32,
     /// Topologies that must have answered, even with an empty list. Default: all, but only for ten seconds
     /// after the start of the daemon, unless a source denies access. `[]` waits for none.
-    #[serde(deserialize_with = "topologies")]
     #[schemars(with = "Option<Vec<String>>")]
     pub topologies: Option<Vec<TopologyName>>,
     /// Whether a starting node must join its cluster before it is ready, so that a rollout with a wrong secret or a
@@ -48,10 +47,4 @@ impl ReadyConfig {
         };
         unknown.map(error).collect()
     }
-}
-
-fn topologies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<TopologyName>>, D::Error> {
-    let names = Vec::<String>::deserialize(deserializer)?;
-    let names = names.iter().map(|name| TopologyName::try_new(name));
-    names.collect::<Result<_, _>>().map(Some).map_err(D::Error::custom)
 }

@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, node, topology,
+    TopologyConfig, node,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
@@ -41,20 +41,17 @@ pub struct Config {
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
     /// The local node: the node next to the daemon. Without a node, the daemon only watches the members.
-    #[serde(default)]
     pub node: Option<NodeConfig>,
     /// The topologies by name.
-    #[serde(default, deserialize_with = "topology::by_name")]
+    #[serde(default)]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]
     pub topologies: BTreeMap<TopologyName, TopologyConfig>,
     /// The failure detector between the daemons. The table or `secret` enables it.
-    #[serde(default)]
     pub failure_detector: Option<FailureDetectorConfig>,
     /// The HTTP API.
     #[serde(default)]
     pub api: ApiConfig,
     /// The DNS interface. The table enables it.
-    #[serde(default)]
     pub dns: Option<DnsConfig>,
     /// Pins a third-party plugin to one version. NAME is that of its strategy or connector. Once any plugin is pinned, the
     /// daemon loads only pinned plugins and those that came with it.
@@ -103,10 +100,8 @@ pub struct ApiConfig {
     pub probe_listen: Option<ListenAddress>,
     /// File with the tokens that clients may use on a port, one per line. Only its owner and its group may
     /// read the file, as with mode 0440. Changes take effect immediately.
-    #[serde(default)]
     pub token_file: Option<PathBuf>,
     /// TLS on a port.
-    #[serde(default)]
     pub tls: Option<TlsConfig>,
     /// Whether clients with a token or a certificate may use `reload`, `forget`, `drain` and `attributes` on
     /// a port.
@@ -151,12 +146,13 @@ impl Config {
         self.failure_detector.as_ref()?.advertise
     }
 
-    /// Returns the errors of `[node]` that concern several options.
+    /// Returns the errors in `[node]` that the types don't rule out.
     pub(super) fn node_errors(&self) -> Vec<ConfigError> {
-        let check = self.node.iter().flat_map(|node| &node.check).flat_map(super::CheckConfig::errors);
-        let mut errors: Vec<_> = check.map(|error| error.within("check")).collect();
+        let Some(own) = &self.node else { return Vec::new() };
+        let mut errors = own.errors();
+
         let mut largest = self.local_node(0);
-        for (role, check) in self.node.iter().flat_map(|node| &node.roles) {
+        for (role, check) in &own.roles {
             let path = key_path("roles", role);
             errors.extend(check.errors().into_iter().map(|error| error.within(&path)));
             if !node::is_service_name(role) {

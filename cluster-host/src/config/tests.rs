@@ -511,7 +511,7 @@ fn reads_the_conditions_of_readiness() {
     check(
         "ready = { topologies = [\"ofice\", \"\"] }\n[topologies.office]\nstrategy = \"epmd\"\n",
         &expect![[r#"
-            host.toml:1: ready.topologies: topology name "" is not of 1 to 64 letters, digits, '-', '_' or '.'
+            host.toml:1: ready.topologies[1]: topology name "" is not of 1 to 64 letters, digits, '-', '_' or '.'
         "#]],
     );
     check(

@@ -1,12 +1,12 @@
 //! `[topologies.NAME]`: the strategy and the connector of a topology, and their options.
 
-use std::{collections::BTreeMap, num::NonZeroUsize};
+use std::num::NonZeroUsize;
 
 use cluster_core::{Allow, Reason, TopologyName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{ConfigError, ExportKind, config::key_path};
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
@@ -29,6 +29,7 @@ pub struct TopologyConfig {
     pub strategy: String,
     /// Options of the strategy.
     #[serde(default)]
+    #[schemars(with = "serde_json::Map<String, Value>")]
     pub config: PluginConfig,
     /// The connector, with its options. Default: `"erlang"`, as in libcluster.
     #[serde(default)]
@@ -63,14 +64,6 @@ pub struct TopologyConfig {
 /// Returns the key of a topology's table: `topologies.NAME`.
 pub(super) fn path(name: &TopologyName) -> String {
     key_path("topologies", name.as_str())
-}
-
-pub(super) fn by_name<'de, D>(deserializer: D) -> Result<BTreeMap<TopologyName, TopologyConfig>, D::Error>
-where
-    D: Deserializer<'de>,
-{
-    let topologies = BTreeMap::<Name, TopologyConfig>::deserialize(deserializer)?;
-    Ok(topologies.into_iter().map(|(name, topology)| (name.0, topology)).collect())
 }
 
 const fn failure_detector_default() -> bool {
@@ -165,14 +158,5 @@ impl TopologyConfig {
     /// equal.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {
         self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
-    }
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Name(TopologyName);
-
-impl<'de> Deserialize<'de> for Name {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        TopologyName::try_new(&String::deserialize(deserializer)?).map(Self).map_err(D::Error::custom)
     }
 }

@@ -10,6 +10,7 @@ use std::{
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_json::Value;
 
 /// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
@@ -163,7 +164,9 @@ impl Serialize for Secret {
 impl<'de> Deserialize<'de> for Secret {
     /// The derived implementation would print an unexpected value.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(SecretVisitor)
+        // Serde's own errors quote the value. Even a number is still a secret, whose quotes were forgotten.
+        let source = Source::parse(Value::deserialize(deserializer)?);
+        source.map(Self).map_err(de::Error::custom)
     }
 }
 
@@ -194,71 +197,26 @@ impl JsonSchema for Secret {
     }
 }
 
-struct SecretVisitor;
-
 const EXPECTED: &str = "expected a secret: a string in quotes, { file = \"PATH\" } or { env = \"NAME\" }";
 
-impl<'de> de::Visitor<'de> for SecretVisitor {
-    type Value = Secret;
+impl Source {
+    fn parse(value: Value) -> Result<Self, &'static str> {
+        let table = match value {
+            Value::String(text) if text.is_empty() => return Err("the secret is empty"),
+            Value::String(text) => return Ok(Self::Inline(text)),
+            Value::Object(table) => table,
+            _ => return Err(EXPECTED),
+        };
 
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(EXPECTED)
-    }
-
-    fn visit_str<E: de::Error>(self, value: &str) -> Result<Secret, E> {
-        if value.is_empty() {
-            return Err(E::custom("the secret is empty"));
+        let entries: Vec<_> = table.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        match entries[..] {
+            [("file", Some(""))] => Err("file is empty"),
+            [("env", Some(""))] => Err("env is empty"),
+            [("file", Some(path))] => Ok(Self::File(path.into())),
+            [("env", Some(name))] => Ok(Self::Env(name.to_owned())),
+            [("file" | "env", _), ("file" | "env", _)] => Err("a secret has either `file` or `env`"),
+            _ => Err(EXPECTED),
         }
-        Ok(Secret(Source::Inline(value.to_owned())))
-    }
-
-    fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Secret, A::Error> {
-        use de::Error as _;
-        let mut source = None;
-        while let Some(key) = map.next_key::<String>()? {
-            let value = map.next_value::<Text>()?.0;
-            let kept = match (key.as_str(), value) {
-                ("file" | "env", value) if value.is_empty() => {
-                    return Err(A::Error::custom(format!("{key} is empty")));
-                }
-                ("file", value) => Source::File(value.into()),
-                ("env", value) => Source::Env(value),
-                _ => return Err(A::Error::custom(EXPECTED)),
-            };
-            if source.replace(kept).is_some() {
-                return Err(A::Error::custom("a secret has either `file` or `env`"));
-            }
-        }
-        source.map(Secret).ok_or_else(|| A::Error::custom(EXPECTED))
-    }
-
-    // If the quotes are missing, the value is still a secret. It must not be printed.
-    fn visit_bool<E: de::Error>(self, _: bool) -> Result<Secret, E> {
-        Err(E::custom(EXPECTED))
-    }
-    fn visit_i64<E: de::Error>(self, _: i64) -> Result<Secret, E> {
-        Err(E::custom(EXPECTED))
-    }
-    fn visit_u64<E: de::Error>(self, _: u64) -> Result<Secret, E> {
-        Err(E::custom(EXPECTED))
-    }
-    fn visit_f64<E: de::Error>(self, _: f64) -> Result<Secret, E> {
-        Err(E::custom(EXPECTED))
-    }
-    fn visit_seq<A: de::SeqAccess<'de>>(self, _: A) -> Result<Secret, A::Error> {
-        Err(de::Error::custom(EXPECTED))
-    }
-    fn visit_unit<E: de::Error>(self) -> Result<Secret, E> {
-        Err(E::custom(EXPECTED))
-    }
-}
-
-/// Error without the unexpected value.
-struct Text(String);
-
-impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer).map(Self).map_err(|_not_text| de::Error::custom(EXPECTED))
     }
 }
 

@@ -56,18 +56,15 @@ parser_options! {
         pub url: Url,
         /// Unix socket to connect to instead of the host of `url`, for example
         /// `"${NOMAD_SECRETS_DIR}/api.sock"`. Default: TCP.
-        #[serde(default)]
         pub unix_socket: Option<PathBuf>,
         /// Location of the next page. "link": the header `link` with rel="next". "/links/next": a JSON
         /// pointer to the URL. `{ pointer = "/meta/next_page", query = "page" }`: a JSON pointer to a token
         /// for the query. `{ header = "X-Nomad-NextToken", query = "next_token" }`: a header with a token for
         /// the query. Default: there is only one page.
-        #[serde(default)]
         pub next: Option<NextPage>,
         /// Header with the index for blocking queries: "X-Consul-Index" or "X-Nomad-Index". The server then
         /// delays each response until the list changes, at most for `interval`. That time is added to
         /// `timeout`. Not allowed together with `next`. Default: no blocking queries.
-        #[serde(default)]
         pub index_header: Option<String>,
         /// Time between a response and the next request, plus or minus 10 %. Default "10s". After a failure,
         /// the next attempt follows after 500 ms. Further attempts wait longer, and at least as long as the
@@ -91,7 +88,6 @@ parser_options! {
         pub headers: BTreeMap<String, Secret>,
         /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or
         /// `{ env = NAME }`.
-        #[serde(default)]
         pub bearer: Option<Secret>,
         /// Source of a bearer token that expires: `url` or `command`. The source returns the token, or JSON
         /// with `access_token` and `expires_in`. The token is renewed after half of its lifetime, and after
@@ -99,13 +95,10 @@ parser_options! {
         #[serde(default, deserialize_with = "TokenConfig::deserialize_option")]
         pub token: Option<TokenConfig>,
         /// PEM file with the CA certificates for the server. Default: the certificates of the system.
-        #[serde(default)]
         pub ca_file: Option<PathBuf>,
         /// PEM file with the client certificate.
-        #[serde(default)]
         pub client_cert: Option<PathBuf>,
         /// PEM file with the private key of `client_cert`.
-        #[serde(default)]
         pub client_key: Option<PathBuf>,
     }
 }

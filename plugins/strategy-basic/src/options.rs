@@ -22,32 +22,26 @@ macro_rules! parser_options {
             /// JSONPath (RFC 9535) of the items, for example `"$.servers[*]"` or
             /// `"$.servers[?@.role == 'web']"`. Default: the items of the document if it is a list, otherwise
             /// those of its key "nodes".
-            #[serde(default)]
             pub select: Option<crate::parser::Selection>,
             /// Template for the names of nodes, with fields of an item: `"app@{Node.Address}"` or
             /// `"app@{ips[0]}"`. A field is a JSONPath whose `$.` is optional. Its first value that is not
             /// empty is used. "app@{value}" uses a string or a line.
             /// Default: a string or a line is the name, and an object has the key "name".
-            #[serde(default)]
             pub name_template: Option<crate::parser::FieldTemplate>,
             /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of
             /// strings. If an item has none of these fields, connectors use the host part of its name.
             /// Default: "addresses" and "address".
-            #[serde(default)]
             pub addresses: Option<Vec<crate::parser::Field>>,
             /// Port of each address, or of the host part of the name: a number, or the field that contains
             /// it. It replaces a port in an address. Default: the addresses stay as they are.
-            #[serde(default)]
             pub port: Option<crate::parser::Port>,
             /// Attributes and their fields, for example `{ zone = "Meta.zone" }`. Missing fields are left
             /// out. A list of strings is joined with commas. Default: the key "attributes".
-            #[serde(default)]
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
             /// Fields and the values that they have in a ready node, for example `{ status = "running" }` or
             /// `{ "Checks[*].Status" = ["passing", "warning"] }`. Each selected value must match. A node
             /// that is not ready stays a member and keeps its connection, but is not connected again.
             /// Default: a node is ready unless its key "ready" is false.
-            #[serde(default)]
             pub ready: Option<std::collections::BTreeMap<crate::parser::Field, crate::parser::ReadyValues>>,
         }
 

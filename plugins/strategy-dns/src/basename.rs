@@ -1,11 +1,11 @@
 //! Option for the part of node names before the `@`.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use cluster_sdk::NodeName;
 
 /// Part of all node names before the `@`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Basename(String);
 
 /// Error of a string that cannot be the first part of a node name.
@@ -27,12 +27,6 @@ impl FromStr for Basename {
             Ok(()) => Ok(Self(text.to_owned())),
             Err(_) => Err(BasenameError(text.chars().take(300).collect())),
         }
-    }
-}
-
-impl fmt::Debug for Basename {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

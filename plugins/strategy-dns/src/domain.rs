@@ -5,7 +5,7 @@ use std::{fmt, net::IpAddr, str::FromStr};
 use hickory_resolver::proto::rr::Name;
 
 /// DNS name. With a trailing dot it is absolute. Otherwise the search list applies.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Domain(Name);
 
 /// Error of a string that is not a DNS name, with a suggested fix.
@@ -52,12 +52,6 @@ impl FromStr for Domain {
 impl fmt::Display for Domain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.to_ascii())
-    }
-}
-
-impl fmt::Debug for Domain {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -40,8 +40,7 @@ pub use basename::{Basename, BasenameError};
 pub use domain::{Domain, DomainError};
 pub use nameserver::{Nameserver, NameserverError};
 pub use naming::{IpFamily, ResourceType};
-pub use options::NoResolver;
-pub use query::Queries;
+pub use query::Query;
 pub use strategies::{
     Dns, DnsConfig, KubernetesDns, KubernetesDnsConfig, KubernetesDnsSrv, KubernetesDnsSrvConfig,
 };

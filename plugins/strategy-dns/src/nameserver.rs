@@ -1,10 +1,6 @@
 //! Addresses of name servers in configs and in `resolv.conf`.
 
-use std::{
-    fmt,
-    net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6},
-    str::FromStr,
-};
+use std::{fmt, net::SocketAddr, str::FromStr};
 
 /// Default port of DNS.
 const PORT: u16 = 53;
@@ -28,9 +24,9 @@ impl FromStr for Nameserver {
     type Err = NameserverError;
 
     fn from_str(text: &str) -> Result<Self, NameserverError> {
-        let address = text.parse::<SocketAddr>().ok();
-        let address = address.or_else(|| Some(SocketAddr::new(text.parse::<IpAddr>().ok()?, PORT)));
-        let address = address.or_else(|| bracketed(text)).or_else(|| scoped(text));
+        // With the default port added, std also reads a link-local address with its interface: `fe80::1%2`.
+        let forms = [text.to_owned(), format!("{text}:{PORT}"), format!("[{text}]:{PORT}")];
+        let address = forms.iter().find_map(|form| form.parse().ok()).or_else(|| bracketed(text));
         match address {
             Some(address) if address.port() != 0 && !address.ip().is_unspecified() => Ok(Self(address)),
             _ => Err(NameserverError(text.chars().take(80).collect())),
@@ -46,13 +42,6 @@ fn bracketed(text: &str) -> Option<SocketAddr> {
         rest => rest.strip_prefix(':')?.parse().ok()?,
     };
     Some(SocketAddr::new(ip.parse().ok()?, port))
-}
-
-/// Parses `fe80::1%2`, a link-local address with the number of its interface.
-fn scoped(text: &str) -> Option<SocketAddr> {
-    let (ip, scope) = text.split_once('%')?;
-    let ip: Ipv6Addr = ip.parse().ok()?;
-    Some(SocketAddrV6::new(ip, PORT, 0, scope.parse().ok()?).into())
 }
 
 impl fmt::Display for Nameserver {

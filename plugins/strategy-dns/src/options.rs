@@ -1,13 +1,8 @@
 //! Options that all strategies of this crate have.
 
-use std::{borrow::Cow, net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 
-use cluster_sdk::{
-    ConfigDuration, ConfigError,
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
-    serde::{Deserialize, Deserializer, de},
-    serde_json::Value,
-};
+use cluster_sdk::{ConfigDuration, ConfigError};
 
 use crate::{
     nameserver::Nameserver,
@@ -53,26 +48,21 @@ macro_rules! dns_options {
             /// server has no usable answer, the next one is queried. With this option, all names are
             /// absolute, and `resolv_conf` is not read. Default: the servers in `resolv_conf`. Not in
             /// libcluster.
-            #[serde(default)]
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
             /// File with the name servers and the search list (`search`). A name with a dot is first tried as
             /// it is written, as in libcluster. The file is read before each lookup, so changes take effect
             /// immediately. For another port than 53, use the syntax of OpenBSD:
             /// `nameserver [127.0.0.1]:5353`. Default "/etc/resolv.conf". The file /etc/hosts is not used.
-            #[serde(default)]
             pub resolv_conf: Option<std::path::PathBuf>,
             /// Time limit of one query to one server. Default: the timeout in `resolv_conf`, otherwise "2s"
             /// as in libcluster.
-            #[serde(default)]
             pub timeout: Option<cluster_sdk::ConfigDuration>,
             /// Number of queries to a server that does not answer, from 1 to 10. Default: the attempts in
             /// `resolv_conf`, otherwise 3 as in libcluster.
-            #[serde(default)]
             pub attempts: Option<std::num::NonZeroU32>,
             /// Not supported. In libcluster, this option is a function. Use `nameservers` or `resolv_conf`
             /// instead.
-            #[serde(default)]
-            pub resolver: Option<crate::options::NoResolver>,
+            pub resolver: Option<cluster_sdk::serde_json::Value>,
         }
 
         impl $config {
@@ -84,16 +74,13 @@ macro_rules! dns_options {
                     resolv_conf: self.resolv_conf.as_ref(),
                     timeout: self.timeout,
                     attempts: self.attempts,
+                    has_resolver: self.resolver.is_some(),
                 }
             }
         }
     };
 }
 pub(crate) use dns_options;
-
-/// Option `resolver` of libcluster, which is not supported. The error of any value suggests an alternative.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NoResolver {}
 
 /// Common options of the three strategies.
 #[derive(Debug, Clone, Copy)]
@@ -104,6 +91,7 @@ pub(crate) struct CommonOptions<'a> {
     pub(crate) resolv_conf: Option<&'a PathBuf>,
     pub(crate) timeout: Option<ConfigDuration>,
     pub(crate) attempts: Option<NonZeroU32>,
+    pub(crate) has_resolver: bool,
 }
 
 pub(crate) fn default_polling_interval() -> ConfigDuration {
@@ -115,7 +103,7 @@ pub(crate) fn default_max_ttl() -> ConfigDuration {
 }
 
 impl CommonOptions<'_> {
-    /// Returns all errors that the types do not exclude.
+    /// Returns the errors that the types don't rule out.
     pub(crate) fn errors(self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
@@ -150,6 +138,10 @@ impl CommonOptions<'_> {
         if let Some(attempts) = self.attempts.filter(|attempts| attempts.get() > ATTEMPTS_MAX) {
             error("attempts", format!("{attempts} is too large; write at most {ATTEMPTS_MAX}"));
         }
+        if self.has_resolver {
+            let message = "is not supported, because it is a function in libcluster; set nameservers or resolv_conf instead";
+            error("resolver", message.to_owned());
+        }
         errors
     }
 
@@ -158,39 +150,16 @@ impl CommonOptions<'_> {
     }
 
     pub(crate) fn resolver_config(self) -> ResolverConfig {
-        let file = || self.resolv_conf.cloned().unwrap_or_else(|| PathBuf::from("/etc/resolv.conf"));
-        let addresses = |servers: &[Nameserver]| {
-            servers.iter().map(|server| server.address()).collect::<Vec<SocketAddr>>()
+        let source = match self.nameservers {
+            Some(servers) => ServerSource::Addresses(servers.iter().map(|server| server.address()).collect()),
+            None => {
+                ServerSource::File(self.resolv_conf.cloned().unwrap_or_else(|| "/etc/resolv.conf".into()))
+            }
         };
         ResolverConfig {
-            source: self.nameservers.map_or_else(
-                || ServerSource::File(file()),
-                |servers| ServerSource::Addresses(addresses(servers)),
-            ),
+            source,
             timeout: self.timeout.map(ConfigDuration::get),
             attempts: self.attempts.map(NonZeroU32::get),
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for NoResolver {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The value is read first, so that the error is the same for all types.
-        drop(Value::deserialize(deserializer)?);
-        Err(de::Error::custom(
-            "is not supported, because it is a function in libcluster; set nameservers or resolv_conf instead",
-        ))
-    }
-}
-
-impl JsonSchema for NoResolver {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "NoResolver".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "description": "not supported" })
     }
 }

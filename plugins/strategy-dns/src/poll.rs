@@ -122,7 +122,7 @@ impl Poller {
         };
         let resolver = match self.resolver_config.resolver().await? {
             Ok(resolver) => resolver,
-            Err(err) => return Ok(DiscoveryResult::failed(err.reason())),
+            Err(reason) => return Ok(DiscoveryResult::failed(reason)),
         };
         let lookups = self
             .queries

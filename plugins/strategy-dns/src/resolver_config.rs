@@ -1,20 +1,17 @@
 //! Resolver settings: the name servers of the config, or those of `resolv.conf`.
 
 use std::{
-    io::{self, Read as _},
+    fs::File,
+    io::Read as _,
     net::SocketAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use cluster_sdk::{Reason, Result, anyhow::Context as _};
 use tokio::task::spawn_blocking;
 
-use crate::{
-    client::DnsClient,
-    resolv_conf::{ResolvConf, ResolvConfError},
-    resolver::Resolver,
-};
+use crate::{client::DnsClient, resolv_conf::ResolvConf, resolver::Resolver};
 
 /// Maximum size of the file in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -36,34 +33,18 @@ pub(crate) struct ResolverConfig {
     pub(crate) attempts: Option<u32>,
 }
 
-/// Error of `resolv.conf`. The file is read again before each lookup.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ResolverConfigError {
-    /// The file cannot be read.
-    #[error("cannot read {}: {source}", path.display())]
-    Unreadable { path: PathBuf, source: io::Error },
-    /// The file contains no valid name server.
-    #[error("{}: {source}", path.display())]
-    Invalid { path: PathBuf, source: ResolvConfError },
-}
-
-impl ResolverConfigError {
-    /// Returns the error with a suggested fix.
-    pub(crate) fn reason(&self) -> Reason {
-        Reason::from(self.to_string()).with_help("correct the file, or set nameservers")
-    }
-}
-
 impl ResolverConfig {
     /// Creates the resolver. Reads the file.
-    pub(crate) async fn resolver(&self) -> Result<Result<Resolver, ResolverConfigError>> {
+    pub(crate) async fn resolver(&self) -> Result<Result<Resolver, Reason>> {
         let path = match &self.source {
             ServerSource::Addresses(servers) => return Ok(Ok(self.build(ResolvConf::new(servers.clone())))),
             ServerSource::File(path) => path.clone(),
         };
         // The file may be on a slow disk.
-        let conf = spawn_blocking(move || read(path)).await.context("reading resolv.conf")?;
-        Ok(conf.map(|conf| self.build(conf)))
+        let conf = spawn_blocking(move || read(&path)).await.context("reading resolv.conf")?;
+        Ok(conf
+            .map(|conf| self.build(conf))
+            .map_err(|message| Reason::new(message).with_help("correct the file, or set nameservers")))
     }
 
     fn build(&self, conf: ResolvConf) -> Resolver {
@@ -76,13 +57,11 @@ impl ResolverConfig {
     }
 }
 
-fn read(path: PathBuf) -> Result<ResolvConf, ResolverConfigError> {
+fn read(path: &Path) -> Result<ResolvConf, String> {
     let mut bytes = Vec::new();
-    let opened = std::fs::File::open(&path);
-    match opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)) {
-        Ok(_) => {}
-        Err(source) => return Err(ResolverConfigError::Unreadable { path, source }),
-    }
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     ResolvConf::parse(&String::from_utf8_lossy(&bytes))
-        .map_err(|source| ResolverConfigError::Invalid { path, source })
+        .map_err(|error| format!("{}: {error}", path.display()))
 }

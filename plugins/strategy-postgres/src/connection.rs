@@ -145,13 +145,12 @@ impl Received {
             self.changes += u64::from(is_own);
             return is_own;
         }
-        let is_heartbeat = |channel: &String| channel.eq_ignore_ascii_case(notification.channel());
-        let name = notification.payload().parse::<NodeName>();
-        let Ok(name) = name.map_err(drop).and_then(|name| {
-            if channels.heartbeats.as_ref().is_some_and(is_heartbeat) { Ok(name) } else { Err(()) }
-        }) else {
+
+        if !channels.heartbeats.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(notification.channel())) {
             return false;
-        };
+        }
+        let Ok(name) = notification.payload().parse::<NodeName>() else { return false };
+
         let now = Instant::now();
         self.heartbeats.retain(|_, at| now.duration_since(*at) < HEARTBEAT_TTL);
         let is_known = self.heartbeats.contains_key(&name);

@@ -21,9 +21,10 @@ fn reads_hooks_and_hides_their_values_in_debug_output() {
     let loaded = parse(text).unwrap_or_else(|problems| panic!("{}", lines(&problems)));
     let shown: String = loaded.config.on_event.iter().map(|hook| format!("{hook:?}\n")).collect();
     expect![[r#"
-        HookConfig { name: "pager", written: {"events": "***", "headers": "***", "name": "***", "nodes": "***", "post": "***"}, .. }
-        HookConfig { name: "script", written: {"command": "***", "env": "***", "give_up_after": "***", "name": "***"}, .. }
-    "#]].assert_eq(&shown);
+        HookConfig { name: "pager", .. }
+        HookConfig { name: "script", .. }
+    "#]]
+    .assert_eq(&shown);
     let [pager, script] = &loaded.config.on_event[..] else { panic!("expected two hooks") };
     assert_eq!(
         (pager.timeout, script.give_up_after),

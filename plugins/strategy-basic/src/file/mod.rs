@@ -13,11 +13,11 @@ use cluster_sdk::{
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::info;
 
-use self::snapshot::{FileError, FileSnapshot, FileVersion};
+use self::snapshot::{FileSnapshot, FileVersion};
 use crate::{
     options::{interval_error, parser_options},
     parser::{self, Mapping},
-    poll::{FetchError, report},
+    poll::report,
 };
 
 /// Time without writes after which a file that is modified in place is read. An incomplete list would be
@@ -123,17 +123,16 @@ impl WatchedFile {
         ctx.count("reads", 1);
         let version = read.as_ref().ok().map(|snapshot| snapshot.version);
         let nodes = read.and_then(|snapshot| {
-            let nodes = parser::parse(&snapshot.bytes, mapping)?;
+            let nodes = parser::parse(&snapshot.bytes, mapping).map_err(|error| error.reason())?;
             // One invalid line or item makes the complete file invalid. Its author can fix it, and the
             // previous list stays until then.
-            nodes.item_errors().map_or(Ok(nodes), |reason| Err(FileError::Items(reason)))
+            nodes.item_errors().map_or(Ok(nodes), Err)
         });
         match nodes {
             Ok(nodes) => report(ctx, Some(nodes), None),
-            Err(err) => {
+            Err(reason) => {
                 ctx.count("failed_reads", 1);
-                let reason = err.reason(&self.path);
-                report(ctx, None, Some(FetchError { reason, is_denied: false, retry_after: None }));
+                report(ctx, None, Some(reason.context(self.path.display()).into()));
             }
         }
         Ok(version)

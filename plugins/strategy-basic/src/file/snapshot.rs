@@ -9,8 +9,6 @@ use std::{
 
 use cluster_sdk::Reason;
 
-use crate::parser::ParseError;
-
 /// Content of a file at one moment.
 #[derive(Debug)]
 pub(super) struct FileSnapshot {
@@ -27,62 +25,25 @@ pub(super) struct FileVersion {
     times: [(i64, i64); 2],
 }
 
-/// Error of a file. The known nodes stay.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum FileError {
-    /// The file does not exist.
-    #[error("the file does not exist")]
-    Missing,
-    /// The file cannot be read.
-    #[error("cannot read the file: {0}")]
-    Unreadable(io::Error),
-    /// The path is a directory, a pipe or a device.
-    #[error("not a regular file")]
-    NotRegular,
-    /// The file is larger than `file_bytes_max`.
-    #[error("the file has more than {0} bytes")]
-    TooLarge(u64),
-    /// The content is not a list of nodes.
-    #[error("{0}")]
-    Invalid(#[from] ParseError),
-    /// Some items are not nodes.
-    #[error("{0}")]
-    Items(Reason),
-}
-
-impl FileError {
-    /// Returns the error about a file, with a suggested fix.
-    pub(super) fn reason(&self, path: &Path) -> Reason {
-        let reason = match self {
-            Self::Invalid(error) => error.reason(),
-            Self::Items(reason) => reason.clone(),
-            _ => Reason::from(self.to_string()),
-        };
-        let reason = match self {
-            Self::Missing => reason.with_help("create the file; it may be empty"),
-            Self::TooLarge(_) => reason.with_help("raise file_bytes_max, or correct path"),
-            _ => reason,
-        };
-        reason.context(path.display())
-    }
-}
-
 impl FileSnapshot {
-    pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Self, FileError> {
+    pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Self, Reason> {
         let failed = |err: io::Error| match err.kind() {
-            io::ErrorKind::NotFound => FileError::Missing,
-            _ => FileError::Unreadable(err),
+            io::ErrorKind::NotFound => {
+                Reason::new("the file does not exist").with_help("create the file; it may be empty")
+            }
+            _ => Reason::new(format!("cannot read the file: {err}")),
         };
         // Checked before the file is opened: opening a pipe would wait for its writer.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
-            return Err(FileError::NotRegular);
+            return Err("not a regular file".into());
         }
         let mut file = File::open(path).map_err(failed)?;
         let version = FileVersion::from(&file.metadata().map_err(failed)?);
         let mut bytes = Vec::new();
         file.by_ref().take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
         if u64::try_from(bytes.len()).is_ok_and(|length| length > bytes_max) {
-            return Err(FileError::TooLarge(bytes_max));
+            let reason = Reason::new(format!("the file has more than {bytes_max} bytes"));
+            return Err(reason.with_help("raise file_bytes_max, or correct path"));
         }
         Ok(Self { bytes, version })
     }

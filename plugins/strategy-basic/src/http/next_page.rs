@@ -1,19 +1,19 @@
 //! Option `next`: the location of the next page.
 
-use std::borrow::Cow;
-
 use cluster_sdk::{
     http::Pagination,
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
+    schemars::JsonSchema,
     serde::{Deserialize, Deserializer, de},
 };
 
 /// Location of the next page: `"link"`, `"/links/next"`, `{ pointer = …, query = … }` or
 /// `{ header = …, query = … }`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
+#[schemars(crate = "cluster_sdk::schemars", with = "NextPageOption")]
 pub struct NextPage(Pagination);
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
+#[schemars(crate = "cluster_sdk::schemars")]
 #[serde(crate = "cluster_sdk::serde", untagged, deny_unknown_fields)]
 enum NextPageOption {
     Name(String),
@@ -45,27 +45,5 @@ impl<'de> Deserialize<'de> for NextPage {
             NextPageOption::Name(_) | NextPageOption::Token { .. } => return Err(invalid()),
             NextPageOption::Header { header, query } => Pagination::Header { header, query },
         }))
-    }
-}
-
-impl JsonSchema for NextPage {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "NextPage".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let token = |from: &str| {
-            json_schema!({
-                "type": "object",
-                "properties": { from: { "type": "string" }, "query": { "type": "string" } },
-                "required": [from, "query"],
-                "additionalProperties": false,
-            })
-        };
-        json_schema!({
-            "anyOf": [{ "type": "string", "examples": ["link"] }, token("pointer"), token("header")],
-        })
     }
 }

@@ -32,7 +32,6 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct TokenConfig {
     /// URL that returns the token. The request uses `timeout`, `retries` and the TLS options of the strategy.
-    #[serde(default)]
     pub url: Option<Url>,
     /// HTTP headers for `token.url`, for example `{ Metadata-Flavor = "Google" }`.
     #[serde(default)]
@@ -43,7 +42,6 @@ pub struct TokenConfig {
     pub form: BTreeMap<String, Secret>,
     /// Program that prints the token, and its arguments, for example
     /// `["gcloud", "auth", "print-access-token"]`. The program is killed after `timeout`.
-    #[serde(default)]
     pub command: Option<Vec<String>>,
 }
 

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, cmp::Ordering, fmt, str::FromStr};
 
 use cluster_sdk::{
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
+    schemars::JsonSchema,
     serde::{Deserialize, Deserializer, de},
     serde_json::Value,
 };
@@ -18,10 +18,11 @@ const ITEM: &str = "value";
 pub struct Field(JsonPath);
 
 /// Port of an address: a number, or the field that contains it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
+#[schemars(crate = "cluster_sdk::schemars", untagged)]
 pub enum Port {
     /// Same port for all items.
-    Number(u16),
+    Number(#[schemars(range(min = 1))] u16),
     /// Field with the port of each item.
     Field(Field),
 }
@@ -98,20 +99,6 @@ impl<'de> Deserialize<'de> for Port {
             }
         }
         deserializer.deserialize_any(Visitor)
-    }
-}
-
-impl JsonSchema for Port {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Port".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({
-            "anyOf": [{ "type": "integer", "minimum": 1, "maximum": 65535 }, { "type": "string", "minLength": 1 }],
-        })
     }
 }
 

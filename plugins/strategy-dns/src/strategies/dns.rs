@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
+use cluster_sdk::{
+    ConfigError, Context, Discover, LocalNode, Result, View,
+    config::{OneOrMany, one_or_many},
+};
 
 use crate::{
     basename::Basename,
     naming::{IpFamily, Naming, ResourceType},
     options::dns_options,
     poll::{Coverage, Poller},
-    query::Queries,
+    query::{self, Query},
 };
 
 /// Strategy `dns`.
@@ -25,10 +28,11 @@ dns_options! {
         /// name with a trailing dot is absolute. Otherwise the search list of `resolv_conf` applies. If the
         /// nodes of a name have another basename, write it before the name: "worker@jobs.example.com".
         /// libcluster supports only one plain name. Required.
-        pub query: Queries,
+        #[serde(deserialize_with = "one_or_many")]
+        #[schemars(with = "OneOrMany<Query>")]
+        pub query: Vec<Query>,
         /// Part of the node names before the `@`. For example, "app" finds nodes that were started as
         /// `app@10.0.0.7`. Default: the basename of the local node, as in `dns_cluster`.
-        #[serde(default)]
         pub node_basename: Option<Basename>,
         /// Types of records to look up: "a", "aaaa" and "srv". With "srv", each address of each target is a
         /// node, and the ports are not used. Default `["a", "aaaa"]`, as in `dns_cluster`. Not in libcluster.
@@ -65,7 +69,7 @@ impl Discover for Dns {
 
     fn validate(config: &DnsConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = config.common().errors();
-        errors.extend(config.query.count_error().map(|message| ConfigError::new("query", message)));
+        errors.extend(query::count_error(&config.query).map(|message| ConfigError::new("query", message)));
         if Naming::addresses(&config.resource_types, config.family).types().is_empty() {
             let message = "has no type that can be looked up; write \"a\" for IPv4, \"aaaa\" for IPv6, or \"srv\", and check family";
             errors.push(ConfigError::new("resource_types", message));
@@ -78,7 +82,7 @@ impl Discover for Dns {
     }
 
     fn new(config: &DnsConfig) -> Result<Self> {
-        let queries = config.query.with_basename(config.node_basename.as_ref());
+        let queries = query::with_basename(&config.query, config.node_basename.as_ref());
         let naming = Naming::addresses(&config.resource_types, config.family);
         let coverage = if config.prune { Coverage::AllOrSelection } else { Coverage::Unknown };
         Ok(Self(Poller::new(queries, naming, coverage, config.common())))

@@ -34,7 +34,6 @@ dns_options! {
         pub application_name: Basename,
         /// Cluster domain. Default: the environment variable `CLUSTER_DOMAIN` as in libcluster, otherwise
         /// "cluster.local". Not in libcluster.
-        #[serde(default)]
         pub cluster_domain: Option<Domain>,
     }
 }
