@@ -19,35 +19,32 @@ const TIME_MAX: Duration = Duration::from_hours(1);
 const HEADERS_RESERVED: [HeaderName; 3] =
     [header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
 
-/// Check of the application, with one of `http`, `tcp` and `exec`. The node is `up` only while the check
-/// passes, also at the other nodes.
+/// The application's health check: one of `http`, `tcp` and `exec`. The node is `up` only while it passes.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct CheckConfig {
-    /// Path for a GET request to the announced address, such as `/health`, or a complete URL.
-    /// A status from 200 to 399 passes. Redirects to the same
-    /// scheme, host and port are followed. Other redirects pass, with a warning.
+    /// URL to GET, or a path on the announced address, such as `/health`. Status 200 to 399 passes.
+    /// Same-origin redirects are followed; others pass with a warning.
     pub http: Option<String>,
-    /// For `http`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the certificate
-    /// must have the name in the header `host`, if that is set.
+    /// Headers for `http`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the
+    /// certificate must match the `host` header, if set.
     pub headers: BTreeMap<String, Secret>,
-    /// For `https`: PEM file with the CA certificates that verify the application. Default: those of the system.
+    /// PEM file of CA certificates for `https`. Default: the system's.
     pub ca_file: Option<PathBuf>,
-    /// For `https`: whether any certificate is accepted, as by the probes of Kubernetes.
+    /// Accept any certificate for `https`, as Kubernetes probes do.
     pub tls_skip_verify: bool,
-    /// Address that must accept a connection, such as "127.0.0.1:8080". A frozen process passes this check.
+    /// Address that must accept a connection, such as "127.0.0.1:8080". A frozen process still passes.
     pub tcp: Option<String>,
-    /// Program with its arguments, without a shell. The exit code 0 passes.
+    /// Program and arguments, run without a shell. Exit code 0 passes.
     pub exec: Option<Vec<String>>,
-    /// Environment variables of the daemon that `exec` receives, in addition to the usual ones such as
-    /// `PATH`.
+    /// Environment variables to pass to `exec`, besides the usual ones such as `PATH`.
     pub pass_env: Vec<String>,
-    /// Time between the starts of two checks.
+    /// How often to run the check.
     pub interval: ConfigDuration,
-    /// Time after which a check has failed. Raise it if the application can be too busy to answer in time.
+    /// Time limit for a check. Raise it if the application can be too busy to answer.
     pub timeout: ConfigDuration,
-    /// Number of consecutive failures after which the node is `down`. One success makes it `up` again. Default: two, or one
+    /// Consecutive failures before the node is `down`. One success brings it back `up`. Default: two, or one
     /// refused connection.
     pub failure_threshold: Option<NonZeroU32>,
 }
@@ -129,7 +126,7 @@ impl CheckConfig {
         );
         for name in self.headers.keys() {
             let (path, name) = (key_path("headers", name), name.parse::<HeaderName>().ok());
-            require(name.is_some(), &path, "is not the name of a header");
+            require(name.is_some(), &path, "is not a valid header name");
             require(
                 name.is_none_or(|name| !HEADERS_RESERVED.contains(&name)),
                 &path,

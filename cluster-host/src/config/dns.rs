@@ -15,15 +15,16 @@ const LABEL_CHARS_MAX: usize = 63;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct DnsConfig {
-    /// Address for UDP and TCP, such as "127.0.0.1:8600". Clients are not authenticated.
+    /// UDP and TCP address, such as "127.0.0.1:8600". Clients are not authenticated.
     #[serde(deserialize_with = "listen")]
     #[schemars(with = "String")]
     pub listen: SocketAddr,
-    /// Domain of all names, as in `web.service.cluster.internal`. With "consul", proxies keep the names that they use with Consul.
+    /// Domain for all names, as in `web.service.cluster.internal`. Use "consul" to keep your proxies' Consul
+    /// names.
     #[serde(default = "domain_default")]
     pub domain: String,
-    /// Largest answer by UDP to another machine, from 512 to 16384 bytes. Raise it for a remote `HAProxy` with more than 20
-    /// instances. A larger value lets a forged query cause more traffic.
+    /// Largest UDP answer to another machine, 512 to 16384 bytes. Raise it for a remote `HAProxy` with over
+    /// 20 instances. Larger values amplify forged queries more.
     #[serde(default = "udp_bytes_default")]
     pub udp_bytes_max: u16,
 }
@@ -47,8 +48,7 @@ impl DnsConfig {
             ));
         }
         if self.listen.port() == 0 {
-            errors
-                .push(ConfigError::new("listen", "has the port 0; write an address such as 127.0.0.1:8600"));
+            errors.push(ConfigError::new("listen", "uses port 0; write an address such as 127.0.0.1:8600"));
         }
         if !(512..=Self::UDP_BYTES_MAX).contains(&self.udp_bytes_max) {
             errors

@@ -29,28 +29,26 @@ pub(super) const SECRETS_MAX: usize = 8;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct FailureDetectorConfig {
-    /// Secret of the cluster: a string, { file = "/run/secrets/cluster" } or { env = "SECRET" }. It is read
-    /// again every 5 s. To replace it, write a list: the first secret protects sent datagrams, and all of
-    /// them are accepted. Default: the `secret` outside of the tables, or else the Erlang cookie in `$HOME/.erlang.cookie`.
+    /// Shared secret, re-read every 5 s. To rotate it, use a list: the first is used for sending, and all are
+    /// accepted. Default: the top-level `secret`, or else the Erlang cookie in `$HOME/.erlang.cookie`.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// Time for which a node may be unreachable before it is `down`. A longer time rides out longer network
-    /// outages, and delays each report by as much. Keep it above three times the round-trip time. A paused process
-    /// has 4 s more.
+    /// How long a node may be unreachable before it is `down`. Longer values ride out longer outages, but
+    /// delay every report. Keep it above three round trips. A paused process gets 4 s more.
     pub timeout: ConfigDuration,
-    /// Closes the Erlang connection to a machine that stays unreachable for this time after its report, so that
-    /// `nodedown` does not wait for Erlang's tick. A longer outage is then a netsplit. Only the package for Elixir and
-    /// Erlang supports it, and all visible nodes must set it. Example: "3s". Default: no connection is closed.
+    /// Close the Erlang connection to a machine that is still unreachable this long after it was reported,
+    /// such as "3s", so `nodedown` doesn't wait for Erlang's tick. A longer outage becomes a netsplit. Needs
+    /// the Elixir and Erlang package, and all visible nodes must set it. Default: never.
     pub disconnect_after: Option<ConfigDuration>,
-    /// Port for UDP and TCP, the same on all nodes. If it is in use, the daemon takes one of the next 15, so
-    /// that several daemons can run on one machine.
+    /// UDP and TCP port, the same on all nodes. If it's taken, the daemon uses one of the next 15, so daemons
+    /// can share a machine.
     pub port: NonZeroU16,
-    /// IP address to listen at. Default: all addresses of the machine.
+    /// IP address to listen on. Default: all.
     pub bind: Option<IpAddr>,
-    /// Address at which other daemons reach this one, if NAT changes the port, as for a container with a
-    /// published port. Example: "10.0.0.5:21000". It becomes the attribute `failure_detector` of the node.
-    /// Default: the host of the node, with `port`.
+    /// Where other daemons reach this one if NAT changes the port, such as "10.0.0.5:21000" for a published
+    /// container port. It becomes the node's `failure_detector` attribute. Default: the node's host and
+    /// `port`.
     pub advertise: Option<SocketAddr>,
 }
 

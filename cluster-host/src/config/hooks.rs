@@ -42,54 +42,50 @@ const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HookConfig {
-    /// Unique name. The position of the hook is saved under it.
+    /// Unique name, under which the hook's position is saved.
     #[serde(deserialize_with = "name")]
-    #[schemars(with = "String", description = "unique name, under which the position of the hook is saved")]
+    #[schemars(with = "String", description = "unique name, under which the hook's position is saved")]
     pub name: String,
-    /// Program and arguments. The program receives the event as JSON on its standard input. Exit code 0 is
-    /// success.
+    /// Program and arguments. The event arrives as JSON on standard input. Exit code 0 means success.
     pub command: Option<Vec<String>>,
-    /// URL that receives each event as a POST request. A status from 200 to 299 is success.
+    /// URL to POST each event to. Any 2xx status means success.
     pub post: Option<Url>,
-    /// Kinds of events. Default: all.
+    /// Event kinds to deliver. Default: all.
     pub events: Option<Vec<EventName>>,
-    /// Only events of these topologies and of their members.
+    /// Only deliver events about these topologies and their members.
     pub topologies: Option<Vec<String>>,
-    /// Only events of nodes whose name matches one of these patterns. `*` matches any characters, `?` matches
-    /// one.
+    /// Only deliver events about nodes that match one of these patterns, with the wildcards `*` and `?`.
     pub nodes: Option<Vec<String>>,
-    /// Time without a matching event after which the hook runs once, with all members. It also runs at the start. Set it if the
-    /// hook rewrites a file. Example: "200ms". Default: the hook runs for each event.
+    /// Run once with all members after events have been quiet this long, such as "200ms", and also at
+    /// startup. Use it for hooks that rewrite a file. Default: run for each event.
     pub debounce: Option<ConfigDuration>,
-    /// Time limit of one attempt. A command that exceeds it is killed, together with the processes that it
-    /// started.
+    /// Time limit per attempt. A command that exceeds it is killed along with its children.
     #[serde(default = "timeout_default")]
     pub timeout: ConfigDuration,
-    /// Time between two attempts.
+    /// Backoff between attempts.
     #[serde(default)]
     pub retry: Retry,
-    /// Time after which an event that fails is skipped. Skipped events are counted and logged. Default: the
-    /// hook repeats the event indefinitely, and later events wait.
+    /// Skip an event that has been failing for this long, then count and log it. Default: retry forever,
+    /// while later events wait.
     pub give_up_after: Option<ConfigDuration>,
-    /// For `command`: environment variables, in addition to `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
-    /// `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` of the daemon.
+    /// Environment variables for `command`, on top of the daemon's `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`,
+    /// `TMPDIR`, `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
     #[serde(default)]
     pub env: Variables,
-    /// For `command`: more environment variables of the daemon that the command receives, such as `TOKEN` or
-    /// `AWS_*`.
+    /// More of the daemon's variables to pass to `command`, such as `TOKEN` or `AWS_*`.
     #[serde(default)]
     pub pass_env: Vec<String>,
-    /// For `post`: headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are read for
-    /// each request.
+    /// Headers for `post`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are re-read
+    /// for each request.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
-    /// For `post`: token for the header `authorization: Bearer TOKEN`.
+    /// Bearer token for `post`.
     pub bearer: Option<Secret>,
-    /// For `post`: PEM file with the CA certificates that verify the server. Default: those of the system.
+    /// PEM file of CA certificates for `post`. Default: the system's.
     pub ca_file: Option<PathBuf>,
-    /// For `post`: PEM file with the client certificate.
+    /// PEM client certificate for `post`.
     pub client_cert: Option<PathBuf>,
-    /// For `post`: PEM file with the private key of `client_cert`.
+    /// PEM private key for `client_cert`.
     pub client_key: Option<PathBuf>,
 }
 

@@ -103,7 +103,7 @@ fn warn_about_hooks(config: &Config, mut warn: impl FnMut(&str, String, &str)) {
     if let Some(help) = help
         && hooks.iter().any(|hook| hook.debounce.is_none())
     {
-        let message = "after a restart of the daemon, hooks miss the events that were not delivered";
+        let message = "undelivered events are lost when the daemon restarts";
         warn("on_event", message.to_owned(), help);
     }
     for (index, hook) in hooks.iter().enumerate() {

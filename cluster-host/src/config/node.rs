@@ -29,35 +29,37 @@ const ADDRESSES_MAX: usize = 16;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NodeConfig {
-    /// Service of which the node is an instance, such as "web". It becomes the attribute `service`, and the name in DNS.
-    /// With it, `connect` of each topology is "none" by default.
+    /// Service that this node provides, such as "web". It becomes the `service` attribute and the DNS name,
+    /// and makes `connect` default to "none".
     #[serde(default, deserialize_with = "service")]
     #[schemars(with = "Option<String>")]
     pub service: Option<String>,
-    /// Port of the application. The node announces it with the address of this machine.
+    /// The application's port, announced with this machine's address.
     pub port: Option<NonZeroU16>,
-    /// Interface or subnet with that address, such as "eth1" or "10.0.0.0/8". For IPv6, write a subnet. Default: `$POD_IP`,
-    /// or the IPv4 address of the last start, or else the one that leads to the seeds. Loopback and container bridges don't count.
+    /// Interface or subnet to take that address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet.
+    /// Default: `$POD_IP`, then the last start's IPv4 address, then the one that routes to the seeds.
+    /// Loopback and container bridges are skipped.
     pub interface: Option<String>,
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
     #[schemars(
         with = "Option<String>",
-        description = "Name of the node: name@host. A name without `@` gets the host name of this machine. Default: \
-                       SERVICE@ADDRESS. Without `service`, it is required."
+        description = "Node name, as name@host. Without `@`, this machine's host name is added. Default: SERVICE@ADDRESS, so \
+                       it is required without `service`."
     )]
     pub name: NodeName,
-    /// Attributes that the other nodes receive.
+    /// Attributes to share with the other nodes.
     #[serde(default)]
     pub attributes: BTreeMap<String, String>,
-    /// Addresses of the node (`ip:port`, `host:port` or a host), the preferred one first. Set it behind NAT. Default:
-    /// the address of this machine, if `port` is set.
+    /// The node's addresses (`ip:port`, `host:port` or a host), preferred one first. Set this behind NAT.
+    /// Default: this machine's address, if `port` is set.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// Check of the application. The node is `up` only while it passes.
+    /// The application's health check. The node is `up` only while it passes.
     pub check: Option<CheckConfig>,
-    /// Roles that the node has while their checks pass, such as `roles.primary = "http://127.0.0.1:8008/primary"`. Each is
-    /// a URL, or a table with the keys of `check`. A role has the same DNS name as a tag, but is never stale.
+    /// Roles that the node holds while their checks pass, such as
+    /// `roles.primary = "http://127.0.0.1:8008/primary"`. Each is a URL or a table like `check`. In DNS, a
+    /// role looks like a tag, but is never stale.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub roles: BTreeMap<String, CheckConfig>,
@@ -121,7 +123,7 @@ pub(super) fn address_error(address: &str) -> Option<&'static str> {
             .map_or_else(|_| port.is_some() && ["", "*"].contains(&host), IpAddr::is_unspecified) =>
         {
             Some(
-                "is an address to listen at, not to connect to; replace `addresses` with `port`, which adds the address of this machine",
+                "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
             )
         }
         Ok(ip) if port != Some(0) && !ip.is_multicast() => None,
@@ -133,10 +135,7 @@ pub(super) fn address_error(address: &str) -> Option<&'static str> {
 /// Returns why an attribute is not valid.
 pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
     if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
-        Some(
-            "the key of an attribute must not be empty, start with a dot, or have more than 1024 bytes"
-                .to_owned(),
-        )
+        Some("an attribute key must not be empty, start with a dot, or exceed 1024 bytes".to_owned())
     } else if key == ROLES_ATTRIBUTE {
         Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
     } else if key == MAINTENANCE_ATTRIBUTE {
@@ -170,7 +169,7 @@ pub(super) fn cluster<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Stri
     let name = String::deserialize(deserializer)?;
     let is_fit = !name.is_empty() && name.len() <= CLUSTER_BYTES_MAX && !name.contains(char::is_control);
     let reason = format_args!(
-        "the name of a cluster must have 1 to {CLUSTER_BYTES_MAX} bytes without control characters"
+        "a cluster name must be 1 to {CLUSTER_BYTES_MAX} bytes long, without control characters"
     );
     if is_fit { Ok(name) } else { Err(D::Error::custom(reason)) }
 }
@@ -186,7 +185,7 @@ fn service<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>,
         return Ok(Some(name));
     }
     Err(D::Error::custom(format_args!(
-        "{name:?} is not a name for DNS; write 1 to {SERVICE_BYTES_MAX} letters, digits, `-` or `_`"
+        "{name:?} is not a valid DNS label; write 1 to {SERVICE_BYTES_MAX} letters, digits, `-` or `_`"
     )))
 }
 

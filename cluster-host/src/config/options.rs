@@ -23,60 +23,59 @@ const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Options {
-    /// When to restart a strategy that has ended.
+    /// When to restart a strategy that has exited.
     pub restart: Restart,
-    /// Number of restarts within `max_seconds` after which the topology is given up. With the defaults,
-    /// `restart_delay` keeps a strategy that always fails below this limit, so it is restarted indefinitely.
+    /// Give up on the topology after this many restarts within `max_seconds`. The default `restart_delay`
+    /// stays below this limit, so restarts go on forever.
     pub max_restarts: u32,
-    /// Period in seconds for `max_restarts`.
+    /// Window for `max_restarts`, in seconds.
     pub max_seconds: NonZeroU32,
-    /// Time until the first restart of a strategy. It doubles with each further failure, up to 30 s. If you
-    /// shorten it, raise `max_restarts`.
+    /// Delay before the first restart, doubling with each failure up to 30 s. If you shorten it, raise
+    /// `max_restarts`.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub restart_delay: ConfigDuration,
-    /// Where the strategy runs. Default: strategies of this project run in the daemon, third-party plugins in
-    /// a separate process.
+    /// Where the strategy runs. Default: in the daemon for bundled plugins, and in a separate process for
+    /// third-party ones.
     pub isolation: IsolationConfig,
-    /// Time between two attempts to connect a node.
+    /// Backoff between connection attempts.
     pub retry: ConnectRetry,
-    /// Number of attempts to connect that may start within a quarter of a second. So slow attempts delay no
-    /// other node.
+    /// Connection attempts that may start per quarter second. Slow attempts don't hold up other nodes.
     pub dials_max: NonZeroUsize,
-    /// Time limit for making or closing a connection.
+    /// Time limit for connecting or disconnecting.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub deadline: ConfigDuration,
-    /// Time between two listings of a connector's connections; at least 1 s. A connection that was lost
-    /// without a message, as those made by `exec` are, is noticed by the next listing.
+    /// How often to list a connector's connections, at least 1 s. This catches connections that were lost
+    /// silently, as with `exec`.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub list_interval: ConfigDuration,
 }
 
-/// When to restart a strategy that has ended.
+/// When to restart a strategy that has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Restart {
     /// Always.
     #[default]
     Permanent,
-    /// After a failure, not after a normal end.
+    /// Only after a failure.
     Transient,
     /// Never.
     Temporary,
 }
 
-/// Time between two attempts. It doubles with each failure, with random variation.
+/// Backoff between attempts. The delay doubles with each failure, with jitter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Retry {
-    /// Time after the first failure.
+    /// Delay after the first failure.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub first: ConfigDuration,
-    /// Longest time.
+    /// Longest delay.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub cap: ConfigDuration,
@@ -87,11 +86,11 @@ pub struct Retry {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ConnectRetry {
-    /// Time after the first failure. It doubles with each further one.
+    /// Delay after the first failure, doubling with each further one.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub first: ConfigDuration,
-    /// Longest time. With a longer one, a cluster heals later, and refusing nodes log less.
+    /// Longest delay. Raising it means slower healing, but fewer logs on nodes that refuse.
     #[serde(deserialize_with = "positive")]
     #[schemars(with = "ConfigDuration")]
     pub cap: ConfigDuration,
@@ -124,15 +123,13 @@ pub struct Prune {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 struct PruneTable {
-    /// Time from the first result without a node to the removal of the node. Nodes that announce that they
-    /// leave are removed immediately.
+    /// How long a node must be missing before it is removed. Nodes that announce their departure are removed
+    /// immediately.
     after: ConfigDuration,
-    /// Longer time that applies while the results are empty, because an empty result is usually an error of
-    /// the source.
+    /// Longer wait for when the source returns no nodes at all, which is usually a fault.
     hold: ConfigDuration,
-    /// Whether a node is `leaving` from the first result without it, unless that result is empty. Set it if the
-    /// source removes a node before it stops, as Nomad does. Do not set it for Consul. Default: `true` for the strategy
-    /// `kubernetes`, otherwise `false`.
+    /// Mark a node `leaving` as soon as a non-empty result omits it. Set this if the source drops nodes
+    /// before they stop, as Nomad does, but not for Consul. Default: `true` only for `kubernetes`.
     leaving: Option<bool>,
 }
 

@@ -12,20 +12,19 @@ use serde_json::{Map, Value};
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReadyConfig {
-    /// Number of members that must be up, including the local node.
+    /// Members that must be up, including the local node.
     pub min_members: u32,
-    /// Topologies that must have answered, even with an empty list. Default: all, but only for ten seconds
-    /// after the start of the daemon, unless a source denies access. `[]` waits for none.
+    /// Topologies that must have answered, even with an empty list. Default: all, but only for the first ten
+    /// seconds, unless a source denies access. `[]` waits for none.
     #[schemars(with = "Option<Vec<String>>")]
     pub topologies: Option<Vec<TopologyName>>,
-    /// Whether a starting node must join its cluster before it is ready, so that a rollout with a wrong secret or a
-    /// blocked port stops. Every topology must then have answered. If one lists serving instances of the node's own
-    /// service, the node must also have reached one of them. Otherwise, Kubernetes must at least list the node
-    /// itself. Once it has been ready, this no longer applies.
+    /// Stay unready at startup until the node has joined its cluster, so a wrong secret or blocked port stops
+    /// a rollout. Every topology must have answered. If one lists serving instances of this node's service,
+    /// the node must have reached one; otherwise, Kubernetes must at least list the node itself.
     pub require_peer: bool,
-    /// Whether the conditions apply only at the start. Later, the daemon stays ready as long as its local
-    /// node is up. With `false`, it is not ready whenever fewer than `min_members` members are up. Then the
-    /// loss of one node can take all other nodes out of service.
+    /// Apply these conditions only at startup, then stay ready while the local node is up. If `false`, the
+    /// daemon is unready whenever fewer than `min_members` are up, so losing one node can take all others out
+    /// of service.
     pub once: bool,
 }
 

@@ -55,8 +55,8 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&st
         if let Some(file) = secret.path().filter(|file| file.starts_with(SYSTEM_DIRECTORY))
             && file.metadata().is_ok_and(|it| it.mode() & OTHERS_READ != 0)
         {
-            let message = format!("each user of this machine can read {}", file.display());
-            warn(&path, message, "give it to the user of the daemon, with the mode 400");
+            let message = format!("every user on this machine can read {}", file.display());
+            warn(&path, message, "make the daemon's user its owner, with mode 400");
         }
     }
     for (name, topology) in &loaded.config.topologies {
@@ -64,7 +64,7 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&st
             && topology.strategy == "gossip"
             && topology.config.get("secret").is_none()
         {
-            let message = "the secret of the cluster does not protect this strategy".to_owned();
+            let message = "the cluster secret does not protect this strategy".to_owned();
             warn(&key_path(&topology::path(name), "strategy"), message, "use `authenticated_gossip`");
         }
     }

@@ -30,43 +30,43 @@ pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// Name of the cluster. Nodes ignore heartbeats of other clusters.
+    /// Cluster name. Nodes ignore heartbeats from other clusters.
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
     #[schemars(with = "String")]
     pub cluster: String,
-    /// Secret of the cluster, from `cluster-host keygen`: { file = "/etc/cluster-host/secret" } or { env = "SECRET" }. It turns
-    /// the failure detector on, and is the default for it and for `authenticated_gossip`. To replace it, write a list: the
-    /// first secret protects sent datagrams, and all of them are accepted.
+    /// Cluster secret from `cluster-host keygen`, such as { file = "/etc/cluster-host/secret" }. Enables the
+    /// failure detector, and is the default secret for it and `authenticated_gossip`. To rotate it, use a
+    /// list: the first is used for sending, and all are accepted.
     #[serde(default, deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// The local node: the node next to the daemon. Without a node, the daemon only watches the members.
+    /// The node that runs next to this daemon. Without one, the daemon only watches the members.
     pub node: Option<NodeConfig>,
     /// The topologies by name.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]
     pub topologies: BTreeMap<TopologyName, TopologyConfig>,
-    /// The failure detector between the daemons. The table or `secret` enables it.
+    /// Failure detection between daemons. Enabled by this table or by `secret`.
     pub failure_detector: Option<FailureDetectorConfig>,
     /// The HTTP API.
     #[serde(default)]
     pub api: ApiConfig,
-    /// The DNS interface. The table enables it.
+    /// The DNS interface. Enabled by this table.
     pub dns: Option<DnsConfig>,
-    /// Pins a third-party plugin to one version. NAME is that of its strategy or connector. Once any plugin is pinned, the
-    /// daemon loads only pinned plugins and those that came with it.
+    /// Pins a third-party plugin to one version. NAME is its strategy or connector. Once any plugin is
+    /// pinned, only pinned and bundled plugins are loaded.
     #[serde(default)]
     pub plugins: PluginsConfig,
-    /// Conditions of readiness.
+    /// Readiness conditions.
     #[serde(default)]
     pub ready: ReadyConfig,
-    /// Automatic reload of the configuration and the plugins.
+    /// Automatic reloading.
     #[serde(default)]
     pub reload: ReloadConfig,
-    /// State that is kept through restarts.
+    /// State that survives restarts.
     #[serde(default)]
     pub state: StateConfig,
-    /// Hooks: commands and POST requests for each event.
+    /// Hooks that run a command or send a POST request for each event.
     #[serde(default)]
     pub on_event: Vec<HookConfig>,
 }
@@ -76,8 +76,8 @@ pub struct Config {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ReloadConfig {
-    /// Whether the daemon reloads when the configuration file or a plugin file changes. With `false` it
-    /// reloads on request: `cluster-host reload`, SIGHUP, or `POST /v1/reload`.
+    /// Reload when the config file or a plugin file changes. If `false`, use `cluster-host reload`, SIGHUP or
+    /// `POST /v1/reload`.
     pub watch: bool,
 }
 
@@ -86,28 +86,26 @@ pub struct ReloadConfig {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ApiConfig {
-    /// Address of the API: `unix:PATH` or `ADDR:PORT`. A port is served in addition to the default socket.
-    /// If other machines can reach the port, `tls` and either
-    /// `token_file` or `client_ca` are required. The option `--listen` has priority.
+    /// `unix:PATH` or `ADDR:PORT`. A port is served alongside the default socket. If other machines can reach
+    /// it, you need `tls` plus `token_file` or `client_ca`. `--listen` overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub listen: Option<ListenAddress>,
-    /// Additional address for `/healthz`, `/ready` and `/metrics` only: `ADDR:PORT`, such as `[::]:4445` for IPv6 and IPv4,
-    /// or `unix:PATH`. It needs no token, because the responses contain no names and no addresses of nodes.
-    /// The option `--probe-listen` has priority.
+    /// Extra address that serves only `/healthz`, `/ready` and `/metrics`, such as `[::]:4445` or
+    /// `unix:PATH`. It needs no token, since it reveals no node names or addresses. `--probe-listen`
+    /// overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub probe_listen: Option<ListenAddress>,
-    /// File with the tokens that clients may use on a port, one per line. Only its owner and its group may
-    /// read the file, as with mode 0440. Changes take effect immediately.
+    /// File of client tokens for a port, one per line. Only its owner and group may read it (mode 0440).
+    /// Changes apply immediately.
     pub token_file: Option<PathBuf>,
-    /// TLS on a port.
+    /// TLS for a port.
     pub tls: Option<TlsConfig>,
-    /// Whether clients with a token or a certificate may use `reload`, `forget`, `drain` and `attributes` on
-    /// a port.
+    /// Let authenticated clients use `reload`, `forget`, `drain` and `attributes` over a port.
     #[serde(default)]
     pub allow_writes: bool,
-    /// Whether clients may send the token without TLS, for example because a proxy encrypts the connection.
+    /// Accept tokens without TLS, for example behind a proxy that terminates it.
     #[serde(default)]
     pub allow_plaintext: bool,
 }
@@ -158,7 +156,7 @@ impl Config {
             if !node::is_service_name(role) {
                 errors.push(ConfigError::new(
                     &path,
-                    "is not a name for DNS; write letters, digits, `-` or `_`",
+                    "is not a valid DNS label; write letters, digits, `-` or `_`",
                 ));
             } else if self.failure_detector.is_none() {
                 errors.push(ConfigError::new(&path, "needs the failure detector").with_help("set `secret`"));

@@ -10,12 +10,12 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct StateConfig {
-    /// Whether the daemon saves the members and the position of each hook, and restores them after a restart.
+    /// Save the members and each hook's position, and restore them after a restart.
     pub enabled: bool,
-    /// Directory of the saved state. The daemon creates it with mode 0700. Each daemon needs its own
-    /// directory. A relative path starts at the directory of the configuration file. Default: `CLUSTER-NODE`
-    /// in `$STATE_DIRECTORY`, which systemd sets, or in `~/.local/state/cluster-host`. Without `[node]`, `NODE`
-    /// is `watcher-` and a hash of the path of the configuration file.
+    /// Where to save the state, relative to the config file. Each daemon needs its own directory, and creates
+    /// it with mode 0700. Default: `CLUSTER-NODE` in systemd's `$STATE_DIRECTORY` or in
+    /// `~/.local/state/cluster-host`. Without `[node]`, `NODE` is `watcher-` plus a hash of the config file's
+    /// path.
     pub directory: Option<PathBuf>,
 }
 

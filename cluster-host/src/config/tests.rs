@@ -163,7 +163,7 @@ fn explains_each_invalid_option() {
         host.toml:1: topologies.a.connect: a topology has one connector, not `exec` and `tcp`
         host.toml:1: topologies.a.connect.tcp.isolation.process.hang_after: must be at least 100ms
         host.toml:1: topologies.a.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
-        host.toml:1: on_event[0].name: missing: this key is required (unique name, under which the position of the hook is saved)
+        host.toml:1: on_event[0].name: missing: this key is required (unique name, under which the hook's position is saved)
         host.toml:1: on_event[0].post: "pager.example" is not a valid URL: it must begin with http:// or https://
         host.toml:1: on_event[0].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
     "#]]

@@ -27,33 +27,33 @@ pub struct TopologyConfig {
     /// Name of the strategy.
     #[schemars(description = "name of a strategy in any plugin")]
     pub strategy: String,
-    /// Options of the strategy.
+    /// The strategy's options.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Value>")]
     pub config: PluginConfig,
     /// The connector, with its options. Default: `"erlang"`, as in libcluster.
     #[serde(default)]
     #[schemars(
-        description = "Connector, by default \"erlang\" of the plugin libstrategy_epmd.so. \"none\" connects no nodes, \
-                       and is the default with `service` in [node]."
+        description = "Connector. Default: \"erlang\" from libstrategy_epmd.so, or \"none\" (no connections) if [node] has \
+                       a `service`."
     )]
     pub connect: ConnectConfig,
-    /// Whether the failure detector watches the nodes, if the daemon has one. Then a listed node without a
-    /// connector is `up` only while it answers. Set `false` for machines without a daemon.
+    /// Let the failure detector, if any, watch these nodes. A listed node without a connector is then `up`
+    /// only while it answers. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
     pub failure_detector: bool,
-    /// Whether the strategy's nodes are only seeds. The daemon then joins through any of them, and learns the members
-    /// from it, so the source may list just some of the nodes, under any names. It needs the failure detector, and the
-    /// same topology name on all daemons.
+    /// Treat the strategy's nodes as seeds: join through any of them and learn the members from it. The
+    /// source may then list just some nodes, under any names. Needs the failure detector, and the same
+    /// topology name on all daemons.
     #[serde(default)]
     pub seeds: bool,
-    /// Options for restarts, connections and isolation.
+    /// Restart, connection and isolation options.
     #[serde(default)]
     pub opts: Options,
     /// When to remove nodes that the strategy no longer reports.
     #[serde(default)]
     pub prune: Prune,
-    /// Number of nodes that the strategy may report. Further new nodes are ignored.
+    /// Most nodes that the strategy may report. Further ones are ignored.
     #[serde(default = "members_max_default")]
     pub members_max: NonZeroUsize,
     /// Whether `config` contains the secret of the cluster, which only a shipped plugin may receive.

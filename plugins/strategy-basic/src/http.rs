@@ -46,59 +46,54 @@ pub struct Http {
 }
 
 parser_options! {
-    /// Options of the `http` strategy, which requests the nodes from an HTTP API at an interval. The response
-    /// is JSON, or one name per line. If a request fails or the response cannot be parsed, the known nodes
-    /// stay and the topology is degraded. If a later page fails, its nodes stay. If an item is not a valid
-    /// node, the other nodes are used.
+    /// Polls an HTTP API that returns JSON or one name per line. If a request fails or can't be parsed, the
+    /// known nodes are kept and the topology is degraded. If a later page fails, its nodes are kept. An
+    /// invalid item doesn't affect the others.
     pub struct HttpConfig {
-        /// URL to request, for example `http://127.0.0.1:8500/v1/catalog/service/shop`. Required. It must not
-        /// contain a user or a password: use `headers` or `bearer`.
+        /// URL to poll, such as `http://127.0.0.1:8500/v1/catalog/service/shop`. Credentials go in `headers`
+        /// or `bearer`, not here.
         pub url: Url,
-        /// Unix socket to connect to instead of the host of `url`, for example
-        /// `"${NOMAD_SECRETS_DIR}/api.sock"`. Default: TCP.
+        /// Unix socket to use instead of the host in `url`, such as `"${NOMAD_SECRETS_DIR}/api.sock"`.
         pub unix_socket: Option<PathBuf>,
-        /// Location of the next page. "link": the header `link` with rel="next". "/links/next": a JSON
-        /// pointer to the URL. `{ pointer = "/meta/next_page", query = "page" }`: a JSON pointer to a token
-        /// for the query. `{ header = "X-Nomad-NextToken", query = "next_token" }`: a header with a token for
-        /// the query. Default: there is only one page.
+        /// How to find the next page: "link" for the `link` header, a JSON pointer to its URL such as
+        /// "/links/next", or a token to put in the query, from the body with
+        /// `{ pointer = "/meta/next_page", query = "page" }` or from a header with
+        /// `{ header = "X-Nomad-NextToken", query = "next_token" }`. Default: a single page.
         pub next: Option<NextPage>,
-        /// Header with the index for blocking queries: "X-Consul-Index" or "X-Nomad-Index". The server then
-        /// delays each response until the list changes, at most for `interval`. That time is added to
-        /// `timeout`. Not allowed together with `next`. Default: no blocking queries.
+        /// Enables blocking queries with this header: "X-Consul-Index" or "X-Nomad-Index". The server holds
+        /// each response until the list changes, for up to `interval`, which is added to `timeout`. Can't be
+        /// combined with `next`.
         pub index_header: Option<String>,
-        /// Time between a response and the next request, plus or minus 10 %. Default "10s". After a failure,
-        /// the next attempt follows after 500 ms. Further attempts wait longer, and at least as long as the
-        /// server requires.
+        /// Delay between polls, ±10 %. After a failure, retries start at 500 ms and back off, honoring
+        /// `Retry-After`.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
-        /// Time limit of one attempt, from the DNS lookup to the last byte of a page. Default "10s".
+        /// Time limit per attempt, from the DNS lookup to a page's last byte.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Number of immediate retries for a page if the server cannot be reached, returns 429 or 5xx, or
-        /// sends an incomplete response. Default 2, at most 10.
+        /// Immediate retries per page after a connection error, a 429 or 5xx, or a truncated response. At
+        /// most 10.
         #[serde(default = "default_retries")]
         pub retries: u32,
-        /// Maximum size of a page in bytes. Default 16 MiB.
+        /// Maximum page size in bytes.
         #[serde(default = "default_body_bytes_max")]
         pub body_bytes_max: u64,
-        /// HTTP headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, for example `{
-        /// X-Consul-Token = { file = "/run/secrets/consul" } }`. Values are never printed. Files are read
-        /// again for each request.
+        /// HTTP headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, and is never printed.
+        /// Files are re-read for each request.
         #[serde(default)]
         pub headers: BTreeMap<String, Secret>,
-        /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or
-        /// `{ env = NAME }`.
+        /// Token to send as `authorization: Bearer TOKEN`.
         pub bearer: Option<Secret>,
-        /// Source of a bearer token that expires: `url` or `command`. The source returns the token, or JSON
-        /// with `access_token` and `expires_in`. The token is renewed after half of its lifetime, and after
-        /// the status 401. If that fails, the old token is used until it expires. Not allowed together with `bearer`.
+        /// Gets an expiring bearer token from a `url` or `command`, as plain text or as JSON with
+        /// `access_token` and `expires_in`. It is renewed halfway through its lifetime and after a 401. If
+        /// renewal fails, the old one is used until it expires. Can't be combined with `bearer`.
         #[serde(default, deserialize_with = "TokenConfig::deserialize_option")]
         pub token: Option<TokenConfig>,
-        /// PEM file with the CA certificates for the server. Default: the certificates of the system.
+        /// PEM file of CA certificates. Default: the system's.
         pub ca_file: Option<PathBuf>,
-        /// PEM file with the client certificate.
+        /// PEM client certificate.
         pub client_cert: Option<PathBuf>,
-        /// PEM file with the private key of `client_cert`.
+        /// PEM private key for `client_cert`.
         pub client_key: Option<PathBuf>,
     }
 }

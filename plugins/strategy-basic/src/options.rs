@@ -19,29 +19,26 @@ macro_rules! parser_options {
         #[schemars(crate = "cluster_sdk::schemars")]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// JSONPath (RFC 9535) of the items, for example `"$.servers[*]"` or
-            /// `"$.servers[?@.role == 'web']"`. Default: the items of the document if it is a list, otherwise
-            /// those of its key "nodes".
+            /// JSONPath (RFC 9535) that selects the items, such as `"$.servers[*]"` or
+            /// `"$.servers[?@.role == 'web']"`. Default: the top-level list, or the one under "nodes".
             pub select: Option<crate::parser::Selection>,
-            /// Template for the names of nodes, with fields of an item: `"app@{Node.Address}"` or
-            /// `"app@{ips[0]}"`. A field is a JSONPath whose `$.` is optional. Its first value that is not
-            /// empty is used. "app@{value}" uses a string or a line.
-            /// Default: a string or a line is the name, and an object has the key "name".
+            /// Node name built from an item's fields, such as `"app@{Node.Address}"` or `"app@{ips[0]}"`. A
+            /// field is a JSONPath with an optional `$.`, and its first non-empty value is used. `{value}` is
+            /// a plain string or line. Default: the string or line itself, or an object's "name".
             pub name_template: Option<crate::parser::FieldTemplate>,
-            /// Fields with addresses, for example `["ServiceAddress"]`. Each is a string or a list of
-            /// strings. If an item has none of these fields, connectors use the host part of its name.
-            /// Default: "addresses" and "address".
+            /// Fields that hold an address or a list of them, such as `["ServiceAddress"]`. If an item has
+            /// none, connectors use the host in its name. Default: "addresses" and "address".
             pub addresses: Option<Vec<crate::parser::Field>>,
-            /// Port of each address, or of the host part of the name: a number, or the field that contains
-            /// it. It replaces a port in an address. Default: the addresses stay as they are.
+            /// Port number, or the field that holds it. It applies to every address, or to the host in the
+            /// name, and replaces any existing port.
             pub port: Option<crate::parser::Port>,
-            /// Attributes and their fields, for example `{ zone = "Meta.zone" }`. Missing fields are left
-            /// out. A list of strings is joined with commas. Default: the key "attributes".
+            /// Attributes and the fields they come from, such as `{ zone = "Meta.zone" }`. Missing fields are
+            /// skipped, and lists are joined with commas. Default: the "attributes" key.
             pub attributes: Option<std::collections::BTreeMap<String, crate::parser::Field>>,
-            /// Fields and the values that they have in a ready node, for example `{ status = "running" }` or
-            /// `{ "Checks[*].Status" = ["passing", "warning"] }`. Each selected value must match. A node
-            /// that is not ready stays a member and keeps its connection, but is not connected again.
-            /// Default: a node is ready unless its key "ready" is false.
+            /// Field values that make a node ready, such as `{ status = "running" }` or
+            /// `{ "Checks[*].Status" = ["passing", "warning"] }`. Every selected value must match. An unready
+            /// node stays a member and stays connected, but isn't reconnected. Default: ready unless its
+            /// "ready" key is false.
             pub ready: Option<std::collections::BTreeMap<crate::parser::Field, crate::parser::ReadyValues>>,
         }
 

@@ -33,35 +33,26 @@ macro_rules! dns_options {
         #[schemars(crate = "cluster_sdk::schemars")]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
-            /// Time between two lookups, plus or minus 10 %. Default "5s" as in libcluster, at least "100ms".
-            /// A response with a longer TTL delays the next lookup until it expires: see `max_ttl`. After a
-            /// failure, the next attempt follows after 500 ms. Further attempts wait longer, up to this
-            /// interval.
+            /// Delay between lookups, ±10 %, at least "100ms". A longer TTL extends it, up to `max_ttl`.
+            /// After a failure, retries start at 500 ms and back off to this interval.
             #[serde(default = "crate::options::default_polling_interval")]
             pub polling_interval: cluster_sdk::ConfigDuration,
-            /// Maximum delay of the next lookup by the TTL of a response. 0 ignores the TTL, as in
-            /// libcluster. Default "30s": a change is found after this time at the latest. If
-            /// `polling_interval` is longer, `polling_interval` applies.
+            /// Longest that a TTL may delay the next lookup, unless `polling_interval` is longer. 0 ignores
+            /// TTLs, as libcluster does.
             #[serde(default = "crate::options::default_max_ttl")]
             pub max_ttl: cluster_sdk::ConfigDuration,
-            /// Name servers to query, for example `["10.0.0.10", "10.0.0.10:5353", "[fd00::10]:53"]`. If a
-            /// server has no usable answer, the next one is queried. With this option, all names are
-            /// absolute, and `resolv_conf` is not read. Default: the servers in `resolv_conf`. Not in
-            /// libcluster.
+            /// Name servers to try in turn, such as `["10.0.0.10", "10.0.0.10:5353", "[fd00::10]:53"]`. If
+            /// set, all names are absolute and `resolv_conf` isn't read. Not in libcluster.
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
-            /// File with the name servers and the search list (`search`). A name with a dot is first tried as
-            /// it is written, as in libcluster. The file is read before each lookup, so changes take effect
-            /// immediately. For another port than 53, use the syntax of OpenBSD:
-            /// `nameserver [127.0.0.1]:5353`. Default "/etc/resolv.conf". The file /etc/hosts is not used.
+            /// File with the name servers and search list, re-read before each lookup. As in libcluster, a
+            /// name with a dot is first tried as written. For a custom port, write
+            /// `nameserver [127.0.0.1]:5353`. /etc/hosts is not used. Default: "/etc/resolv.conf".
             pub resolv_conf: Option<std::path::PathBuf>,
-            /// Time limit of one query to one server. Default: the timeout in `resolv_conf`, otherwise "2s"
-            /// as in libcluster.
+            /// Time limit per query and server. Default: from `resolv_conf`, or "2s" as in libcluster.
             pub timeout: Option<cluster_sdk::ConfigDuration>,
-            /// Number of queries to a server that does not answer, from 1 to 10. Default: the attempts in
-            /// `resolv_conf`, otherwise 3 as in libcluster.
+            /// Tries per unresponsive server, 1 to 10. Default: from `resolv_conf`, or 3 as in libcluster.
             pub attempts: Option<std::num::NonZeroU32>,
-            /// Not supported. In libcluster, this option is a function. Use `nameservers` or `resolv_conf`
-            /// instead.
+            /// Not supported, because libcluster takes a function here. Use `nameservers` or `resolv_conf`.
             pub resolver: Option<cluster_sdk::serde_json::Value>,
         }
 

@@ -24,35 +24,34 @@ const STOPPING: [&str; 2] = ["shutting-down", "stopping"];
 /// Strategy `ec2`.
 pub struct Ec2;
 
-/// Options of the `ec2` strategy, which finds the running instances of Amazon EC2.
+/// Finds running Amazon EC2 instances.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Ec2Config {
-    /// Filters of `DescribeInstances` with their values, such as `{ "tag:cluster" = ["shop"] }`. An instance
-    /// must match all filters. `{}` selects all running instances. Required without `auto_scaling_groups`.
+    /// `DescribeInstances` filters that must all match, such as `{ "tag:cluster" = ["shop"] }`. `{}` selects
+    /// all running instances. Required without `auto_scaling_groups`.
     filters: Option<BTreeMap<String, Vec<String>>>,
-    /// Names of Auto Scaling groups, such as `["shop-blue", "shop-green"]`. An instance must be in one of the
-    /// groups.
+    /// Select only instances in these Auto Scaling groups, such as `["shop-blue", "shop-green"]`.
     #[serde(default)]
     auto_scaling_groups: Vec<String>,
-    /// Template for the names of nodes, such as "shop@{ip}". Placeholders: `ip`, `id`, `type`, `zone`, and
-    /// `tag.NAME` for tags. Instances without one of these values are left out.
+    /// Node name template, such as "shop@{ip}". Placeholders: `ip`, `id`, `type`, `zone` and `tag.NAME`.
+    /// Instances that lack a value are skipped.
     name: NameTemplate<Ec2>,
-    /// Address of a node: "private", "public" or "ipv6". Default: "private".
+    /// Which of an instance's addresses to use. Default: "private".
     #[serde(default)]
     address: InstanceAddress,
-    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the region of the AWS settings.
+    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the one in your AWS settings.
     #[serde(default)]
     regions: Vec<String>,
-    /// Time between two lookups, plus or minus 10 %. Default: "30s".
+    /// Delay between lookups, ±10 %.
     #[serde(default = "lookup::default_polling_interval")]
     polling_interval: ConfigDuration,
-    /// Number of instances per page, 5 to 1000. Default: 1000.
+    /// Instances per page, 5 to 1000.
     #[serde(default = "default_page_size")]
     page_size: u16,
-    /// URL of the API. Default: `AWS_ENDPOINT_URL`, or `https://ec2.{region}.amazonaws.com`.
+    /// API URL. Default: `AWS_ENDPOINT_URL`, or `https://ec2.{region}.amazonaws.com`.
     endpoint: Option<String>,
-    /// Options of the HTTP client, such as `{ timeout = "5s", retries = 4 }`.
+    /// HTTP client options, such as `{ timeout = "5s", retries = 4 }`.
     #[serde(default)]
     http: HttpClient,
 }

@@ -23,29 +23,28 @@ const PAGE_TASKS_MAX: usize = 100;
 /// Strategy `ecs`.
 pub struct Ecs;
 
-/// Options of the `ecs` strategy, which finds the running tasks of Amazon ECS. Tasks need the network mode
-/// `awsvpc`.
+/// Finds running Amazon ECS tasks. They must use the `awsvpc` network mode.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EcsConfig {
     /// Name or ARN of the ECS cluster.
     cluster: String,
-    /// Selects the tasks of this service. Default: all tasks of the cluster.
+    /// Select only this service's tasks. Default: all tasks in the cluster.
     service: Option<String>,
-    /// Selects the tasks whose task definition has this family. Not allowed together with `service`.
+    /// Select only tasks of this task definition family. Can't be combined with `service`.
     family: Option<String>,
-    /// Template for the names of nodes, such as "shop@{ip}". Placeholders: `ip`, `id`, `group`, `zone`, and
-    /// `tag.NAME` for tags. Tasks without one of these values are left out.
+    /// Node name template, such as "shop@{ip}". Placeholders: `ip`, `id`, `group`, `zone` and `tag.NAME`.
+    /// Tasks that lack a value are skipped.
     name: NameTemplate<Ecs>,
-    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the region of the AWS settings.
+    /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the one in your AWS settings.
     #[serde(default)]
     regions: Vec<String>,
-    /// Time between two lookups, plus or minus 10 %. Default: "30s".
+    /// Delay between lookups, ±10 %.
     #[serde(default = "lookup::default_polling_interval")]
     polling_interval: ConfigDuration,
-    /// URL of the API. Default: `AWS_ENDPOINT_URL`, or `https://ecs.{region}.amazonaws.com`.
+    /// API URL. Default: `AWS_ENDPOINT_URL`, or `https://ecs.{region}.amazonaws.com`.
     endpoint: Option<String>,
-    /// Options of the HTTP client, such as `{ timeout = "5s", retries = 4 }`.
+    /// HTTP client options, such as `{ timeout = "5s", retries = 4 }`.
     #[serde(default)]
     http: HttpClient,
 }

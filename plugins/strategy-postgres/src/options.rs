@@ -9,46 +9,40 @@ use crate::{plain_hosts::PlainHosts, table::TableName, timeline::History};
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Options of the `postgres` strategy. The nodes meet in a table of a PostgreSQL database. If the database
-/// fails, no member changes.
+/// Nodes find each other through a PostgreSQL table. If the database fails, the members stay as they are.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 #[non_exhaustive]
 pub struct PostgresConfig {
-    /// Connection string, for example `"postgres://app@db.internal/app"`, `{ env = "DATABASE_URL" }` or
-    /// `{ file = PATH }`. It has the syntax of `psql` or Ecto, and the variables `PG*` supply missing
-    /// parameters. If it names several hosts, the strategy uses the first one that accepts writes, unless
-    /// another one was promoted later. Required.
+    /// Connection string in `psql` or Ecto syntax, such as `"postgres://app@db.internal/app"` or
+    /// `{ env = "DATABASE_URL" }`. `PG*` variables fill in missing parameters. With several hosts, the first
+    /// writable one is used, unless another was promoted later.
     pub url: Secret,
-    /// Password: a string, `{ file = PATH }` or `{ env = NAME }`. Default: the password in `url`,
-    /// `PGPASSWORD`, or `~/.pgpass`. A file is read for each connection.
+    /// Password. A file is re-read for each connection. Default: the one in `url`, `PGPASSWORD` or
+    /// `~/.pgpass`.
     pub password: Option<Secret>,
-    /// Use of TLS, as in `psql`. Only "verify-full" verifies the name of the server. It must not be weaker
-    /// than the `sslmode` in `url`. Default: the `sslmode` in `url`, `PGSSLMODE`, or "prefer".
+    /// TLS mode, as in `psql`. Only "verify-full" checks the server's name. It can't be weaker than the mode
+    /// in `url`. Default: that mode, `PGSSLMODE` or "prefer".
     pub sslmode: Option<SslMode>,
-    /// PEM file with the CA certificates for the server. Default: `sslrootcert` as in `psql`. Without that,
-    /// "verify-full" uses the CA certificates of the system.
+    /// PEM file of CA certificates. Default: `sslrootcert` as in `psql`, or the system's for "verify-full".
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client certificate and its intermediate certificates. Default: `sslcert` as in
-    /// `psql`.
+    /// PEM client certificate, with intermediates. Default: `sslcert` as in `psql`.
     pub client_cert: Option<PathBuf>,
-    /// PEM file with the private key of `client_cert`. Default: `sslkey` as in `psql`.
+    /// PEM private key for `client_cert`. Default: `sslkey` as in `psql`.
     pub client_key: Option<PathBuf>,
-    /// Table for the entries, as `TABLE` or `SCHEMA.TABLE`. The strategy creates the table if it does not
-    /// exist. Default: `"cluster_nodes"`, in the schema `public`.
+    /// `TABLE` or `SCHEMA.TABLE`, created if missing. Default: `"cluster_nodes"` in the `public` schema.
     #[serde(default)]
     pub table: TableName,
-    /// Name of the cluster in the table. Only nodes with the same name find each other there. Default:
-    /// `cluster` of the daemon.
+    /// Cluster name in the table. Only nodes with the same one find each other. Default: the daemon's
+    /// `cluster`.
     pub cluster: Option<String>,
-    /// Time between two renewals of the entry of a node. A killed node is down after at most six intervals and
-    /// 5 s. Use the same value for all nodes. Default: "3s".
+    /// How often a node renews its entry. A killed node is down within six intervals plus 5 s. Use the same
+    /// value on all nodes.
     #[serde(default = "heartbeat_interval")]
     pub heartbeat_interval: ConfigDuration,
-    /// Also find nodes that use `libcluster_postgres` with this `channel_name`, and be found by them. Its
-    /// default there is the cookie of the nodes, with `_` in place of characters that are not letters or
-    /// digits. So it is a secret: a string, `{ file = PATH }` or `{ env = NAME }`.
+    /// Interoperate with `libcluster_postgres` nodes on this channel. Its default there is the Erlang cookie,
+    /// with `_` for anything but letters and digits, so treat it as a secret.
     pub channel_name: Option<Secret>,
     /// This is state, and not an option. Of the values of a registry, only the config outlasts a connection.
     #[serde(skip)]

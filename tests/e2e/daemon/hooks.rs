@@ -286,7 +286,7 @@ fn check_reports_errors_in_hooks() {
     let check = || outcome(&cluster_host(&["check", "--config", &file.display().to_string()]));
     let (code, text, errors) = check();
     assert_eq!((code, text.as_str()), (Some(0), "ok: 0 topologies, hooks: x\n"));
-    let warning = "host.toml:1: warning: on_event: after a restart of the daemon, hooks miss the events that were not delivered; set `directory` in [state]";
+    let warning = "host.toml:1: warning: on_event: undelivered events are lost when the daemon restarts; set `directory` in [state]";
     assert!(errors.contains(warning), "{errors}");
     fs::write(&file, "[[on_event]]\nname = 'x'\n[[on_event]]\nname = 'x'\npost = 'x'\n").unwrap();
     let (code, text, _) = check();

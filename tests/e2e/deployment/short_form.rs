@@ -75,9 +75,9 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
         (changed("authenticated_gossip", "static"), 1, "the strategy `epmd`"),
         (changed("authenticated_gossip", "ec2"), 1, "the plugin strategy-ec2"),
         (changed("check.http", "attributes.tags = 'a, Primary'\ncheck.http"), 0, "set a check in `roles`"),
-        (changed("check.http", "roles.'a.b' = '/primary'\ncheck.http"), 1, "is not a name for DNS"),
+        (changed("check.http", "roles.'a.b' = '/primary'\ncheck.http"), 1, "is not a valid DNS label"),
         (changed("check.http", "roles.primary = 'primary'\ncheck.http"), 1, "is not a path such as"),
-        (changed("\"web\"", "\"web.shop\""), 1, "is not a name for DNS"),
+        (changed("\"web\"", "\"web.shop\""), 1, "is not a valid DNS label"),
         (format!("{unnamed}connect = \"none\""), 0, "set `service` in [node]"),
         (unnamed, 0, "connect = \"none\""),
     ] {

@@ -232,7 +232,7 @@ fn json_of_a_valid_configuration_has_the_warnings_and_a_summary() {
                   "file": "DIR/host.toml",
                   "line": 6,
                   "path": "on_event",
-                  "message": "after a restart of the daemon, hooks miss the events that were not delivered",
+                  "message": "undelivered events are lost when the daemon restarts",
                   "help": "set `enabled = true` in [state]"
                 },
                 {

@@ -135,7 +135,7 @@ fn warns_about_a_missing_state_directory_and_unknown_topologies() {
     check_warnings(
         &format!("{topology}{hook}"),
         &expect![[r#"
-            host.toml:4: warning: on_event: after a restart of the daemon, hooks miss the events that were not delivered; set `directory` in [state]
+            host.toml:4: warning: on_event: undelivered events are lost when the daemon restarts; set `directory` in [state]
             host.toml:7: warning: on_event[0].topologies[1]: there is no topology "b"
         "#]],
     );

@@ -31,32 +31,29 @@ const RETRIES_MAX: u32 = 10;
 /// Maximum of `body_bytes_max`.
 const BODY_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
-/// Options of the HTTP client, such as time-outs, retries and TLS.
+/// HTTP client options, such as timeouts, retries and TLS.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpOptions {
-    /// Time limit of one attempt, from the DNS lookup to the last byte of the response. Default: "10s".
+    /// Time limit per attempt, from the DNS lookup to the last byte. Default: "10s".
     pub timeout: ConfigDuration,
-    /// Number of retries if the server cannot be reached, returns 429 or 5xx, or closes the connection early.
-    /// Default: 2, at most 10.
+    /// Retries after a connection error, a 429 or 5xx, or a truncated response. Default: 2, at most 10.
     pub retries: u32,
-    /// Maximum size of a response in bytes. Default: 16777216 (16 MiB).
+    /// Maximum response size in bytes. Default: 16 MiB.
     pub body_bytes_max: u64,
-    /// Headers of each request. A value is a string, `{ file = PATH }` or `{ env = NAME }`, for example `{
-    /// x-consul-token = { file = "/run/secrets/consul" } }`. Values are never logged, and files are read for
-    /// each request.
+    /// Request headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, and is never logged.
+    /// Files are re-read for each request.
     pub headers: BTreeMap<String, Secret>,
-    /// Token for the header `authorization: Bearer TOKEN`: a string, `{ file = PATH }` or `{ env = NAME }`.
+    /// Token to send as `authorization: Bearer TOKEN`.
     pub bearer: Option<Secret>,
-    /// PEM file with the CA certificates for the server. Default: those of the system. Changes take effect
-    /// without a restart.
+    /// PEM file of CA certificates. Changes apply without a restart. Default: the system's.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client certificate and its intermediate certificates.
+    /// PEM client certificate, with intermediates.
     pub client_cert: Option<PathBuf>,
-    /// PEM file with the private key of `client_cert`.
+    /// PEM private key for `client_cert`.
     pub client_key: Option<PathBuf>,
-    /// Unix socket to connect to, instead of the host of the URL or a proxy. Default: TCP.
+    /// Unix socket to use instead of the URL's host or a proxy.
     pub unix_socket: Option<PathBuf>,
 }
 
@@ -118,7 +115,7 @@ impl HttpOptions {
         for name in self.headers.keys() {
             let path = crate::config::key_path("headers", name);
             match HeaderName::from_bytes(name.as_bytes()) {
-                Err(_) => error(&path, "is not the name of a header".to_owned()),
+                Err(_) => error(&path, "is not a valid header name".to_owned()),
                 Ok(name) if HEADERS_RESERVED.contains(&name.as_str()) => {
                     error(&path, "is set by the client".to_owned());
                 }
@@ -187,7 +184,7 @@ mod tests {
             &[
                 "headers.Authorization: is set by bearer",
                 "headers.Host: is set by the client",
-                r#"headers."a b": is not the name of a header"#,
+                r#"headers."a b": is not a valid header name"#,
             ],
         );
         check(json!({ "client_cert": "/c" }), &["client_key: is required"]);

@@ -30,28 +30,24 @@ pub struct Exec {
 }
 
 parser_options! {
-    /// Options of the `exec` strategy, which runs a command at an interval. The command prints the nodes, as
-    /// JSON or one name per line. If it fails, prints nothing or prints an invalid list, the known nodes stay
-    /// and the topology is degraded. The reason contains the last line of its standard error. If there are no
-    /// nodes, the command must print `[]`.
+    /// Periodically runs a command that prints the nodes, as JSON or one name per line. If it fails, or its
+    /// output is empty or invalid, the known nodes are kept and the topology is degraded, with the last line
+    /// of standard error in the reason. Print `[]` if there are no nodes.
     pub struct ExecConfig {
-        /// Program and arguments, for example `["consul-members", "--format", "json"]`. Required. No shell is
-        /// involved: for pipes, use `["bash", "-euo", "pipefail", "-c", "…"]`.
+        /// Program and arguments, such as `["consul-members", "--format", "json"]`. There is no shell, so for
+        /// pipes use `["bash", "-euo", "pipefail", "-c", "…"]`.
         pub command: Vec<String>,
-        /// Time between the end of a run and the next run, plus or minus 10 %. Default "10s". After a
-        /// failure, the next run follows after 500 ms, and further runs wait longer.
+        /// Delay between runs, ±10 %. After a failure, retries start at 500 ms and back off.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
-        /// Time limit of a run. After this time, the command and its child processes are killed. Default
-        /// "10s".
+        /// Time limit per run, after which the command and its children are killed.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Environment variables for the command. Each value is a string, `{ file = PATH }` or
-        /// `{ env = NAME }`, which passes on a variable of `cluster-host`. Without this option, the command
-        /// receives only common variables, such as PATH, HOME, LANG, TZ and TMPDIR.
+        /// Environment variables, besides common ones such as PATH, HOME, LANG, TZ and TMPDIR. Each value is
+        /// a string, `{ file = PATH }`, or `{ env = NAME }` to pass on one of the daemon's.
         #[serde(default)]
         pub env: BTreeMap<String, Secret>,
-        /// Maximum size of the output in bytes. Default 16 MiB.
+        /// Maximum output size in bytes.
         #[serde(default = "default_output_bytes_max")]
         pub output_bytes_max: u64,
     }
@@ -86,7 +82,7 @@ impl Discover for Exec {
             error("output_bytes_max", format!("{max} is not between 1 and {OUTPUT_BYTES_LIMIT_MAX}"));
         }
         for name in config.env.keys().filter(|name| name.is_empty() || name.contains(['=', '\0'])) {
-            error(&key_path("env", name), "is not a valid name of an environment variable".to_owned());
+            error(&key_path("env", name), "is not a valid environment variable name".to_owned());
         }
         for name in config.env.keys().filter(|name| name.starts_with("LD_")) {
             error(&key_path("env", name), "variables that begin with LD_ are not allowed".to_owned());

@@ -212,7 +212,7 @@ fn rejects_invalid_options() {
     check_config(
         "exec",
         json!({ "command": ["a"], "env": { "A=B": "c" } }),
-        &["env.\"A=B\": is not a valid name of an environment variable"],
+        &["env.\"A=B\": is not a valid environment variable name"],
     );
     check_config(
         "exec",

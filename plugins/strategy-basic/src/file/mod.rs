@@ -35,19 +35,17 @@ const FILE_BYTES_LIMIT_MAX: u64 = 1 << 30;
 pub struct File;
 
 parser_options! {
-    /// Options of the `file` strategy, which reads the nodes from a file, as JSON or one name per line. The
-    /// file is watched, and changes take effect immediately. If the file is missing or invalid, the known
-    /// nodes stay and the topology is degraded. To change the file, write a new one next to it and rename it.
-    /// A file that is modified in place can be read while it is incomplete.
+    /// Watches a file that lists the nodes, as JSON or one name per line. Changes apply immediately. If the
+    /// file is missing or invalid, the known nodes are kept and the topology is degraded. To update it, write
+    /// a new file and rename it into place, so it is never read half-written.
     pub struct FileConfig {
-        /// Absolute path of the file, for example "/etc/cluster/nodes". Required. Symbolic links are followed
-        /// and watched, as in a mounted `ConfigMap`.
+        /// Absolute path, such as "/etc/cluster/nodes". Symlinks are followed and watched, as in a mounted
+        /// `ConfigMap`.
         pub path: PathBuf,
-        /// Time between two additional checks of the file. They are necessary on network file systems, which
-        /// do not report changes by other machines. Default "30s".
+        /// How often to check the file anyway, since network file systems don't report remote changes.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
-        /// Maximum size of the file in bytes. Default 16 MiB.
+        /// Maximum file size in bytes.
         #[serde(default = "default_file_bytes_max")]
         pub file_bytes_max: u64,
     }

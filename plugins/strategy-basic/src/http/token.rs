@@ -31,17 +31,17 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct TokenConfig {
-    /// URL that returns the token. The request uses `timeout`, `retries` and the TLS options of the strategy.
+    /// URL that returns the token. It uses the strategy's `timeout`, `retries` and TLS options.
     pub url: Option<Url>,
-    /// HTTP headers for `token.url`, for example `{ Metadata-Flavor = "Google" }`.
+    /// Headers for `token.url`, such as `{ Metadata-Flavor = "Google" }`.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
-    /// Form that is sent to `token.url` with POST, such as the credentials of an OAuth client. Each value is
-    /// a string, `{ file = PATH }` or `{ env = NAME }`. Default: the request is a GET.
+    /// Form to POST to `token.url`, such as OAuth client credentials. Each value is a string,
+    /// `{ file = PATH }` or `{ env = NAME }`. Without it, the request is a GET.
     #[serde(default)]
     pub form: BTreeMap<String, Secret>,
-    /// Program that prints the token, and its arguments, for example
-    /// `["gcloud", "auth", "print-access-token"]`. The program is killed after `timeout`.
+    /// Command that prints the token, such as `["gcloud", "auth", "print-access-token"]`. It is killed after
+    /// `timeout`.
     pub command: Option<Vec<String>>,
 }
 

@@ -20,32 +20,29 @@ use crate::{
 pub struct Dns(Poller);
 
 dns_options! {
-    /// Options of the `dns` strategy, the `DNSPoll` of libcluster. Each address of a DNS name is a node with
-    /// the name `node_basename@ADDRESS`. If a name cannot be looked up, the known nodes stay and the topology
-    /// is degraded. Only a response without an error and without addresses means that there are no nodes.
+    /// libcluster's `DNSPoll`. Each address behind a DNS name becomes the node `node_basename@ADDRESS`. If a
+    /// lookup fails, the known nodes are kept and the topology is degraded. Only a successful, empty response
+    /// means there are no nodes.
     pub struct DnsConfig {
-        /// DNS name to look up, for example "app.example.com", or a list of names whose nodes are combined. A
-        /// name with a trailing dot is absolute. Otherwise the search list of `resolv_conf` applies. If the
-        /// nodes of a name have another basename, write it before the name: "worker@jobs.example.com".
-        /// libcluster supports only one plain name. Required.
+        /// DNS name, such as "app.example.com", or a list of names to combine. Without a trailing dot, the
+        /// search list applies. To give one name its own basename, write "worker@jobs.example.com".
+        /// libcluster takes only one plain name.
         #[serde(deserialize_with = "one_or_many")]
         #[schemars(with = "OneOrMany<Query>")]
         pub query: Vec<Query>,
-        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as
-        /// `app@10.0.0.7`. Default: the basename of the local node, as in `dns_cluster`.
+        /// Part of each node name before the `@`, such as "app" for `app@10.0.0.7`. Default: the local
+        /// node's, as in `dns_cluster`.
         pub node_basename: Option<Basename>,
-        /// Types of records to look up: "a", "aaaa" and "srv". With "srv", each address of each target is a
-        /// node, and the ports are not used. Default `["a", "aaaa"]`, as in `dns_cluster`. Not in libcluster.
+        /// Record types to look up. With "srv", each address of each target is a node, and ports are ignored.
+        /// Default: `["a", "aaaa"]`, as in `dns_cluster`. Not in libcluster.
         #[serde(default = "default_resource_types")]
         pub resource_types: Vec<ResourceType>,
-        /// IP family to look up: "both", "ipv4" (A records) or "ipv6" (AAAA records). Default "both" as in
-        /// libcluster. It also applies to the targets of SRV records. If the names have addresses of both
-        /// families, choose one: otherwise each node is found under two names, but has only one of them.
+        /// IP family to look up, including for SRV targets. Choose one if your names are dual-stack, or each
+        /// node is found under two names, one of them wrong. Default: "both", as in libcluster.
         #[serde(default = "default_family")]
         pub family: IpFamily,
-        /// Whether a node is removed when its address is missing from the responses. Set false if each
-        /// response has only some of the addresses. A node is then removed only after it was down for an
-        /// hour. Default true.
+        /// Remove a node when its address disappears. Set `false` if each response has only some addresses; a
+        /// node is then removed after being down for an hour.
         #[serde(default = "default_prune")]
         pub prune: bool,
     }

@@ -18,20 +18,17 @@ use crate::{
 pub struct KubernetesDns(Poller);
 
 dns_options! {
-    /// Options of the `kubernetes_dns` strategy, the `Kubernetes.DNS` of libcluster. Each pod of a headless
-    /// Service (`clusterIP: None`) is a node with the name `application_name@ADDRESS`. No permissions in
-    /// Kubernetes are necessary. If the name cannot be looked up, the known nodes stay and the topology is
-    /// degraded.
+    /// libcluster's `Kubernetes.DNS`. Each pod of a headless Service (`clusterIP: None`) becomes the node
+    /// `application_name@ADDRESS`. It needs no Kubernetes permissions. If a lookup fails, the known nodes are
+    /// kept and the topology is degraded.
     pub struct KubernetesDnsConfig {
-        /// Name of the headless Service: "app-headless" in the namespace of the pod, "app-headless.other" in
-        /// another namespace, or the complete DNS name with a trailing dot. Required.
+        /// The headless Service: "app-headless" in the pod's namespace, "app-headless.other" in another, or a
+        /// full DNS name with a trailing dot.
         pub service: Domain,
-        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@`
-        /// followed by the address of their pod. Required.
+        /// Part of each node name before the `@`, such as "app" for `app@POD_IP`.
         pub application_name: Basename,
-        /// IP family to look up: "ipv4" (A records), "ipv6" (AAAA records) or "both". Default "ipv4", the
-        /// only family in libcluster. With "both", each pod of a dual-stack Service is found under two names,
-        /// but its node has only one of them.
+        /// IP family to look up. With "both", each pod of a dual-stack Service is found under two names, one
+        /// of them wrong. Default: "ipv4", the only one in libcluster.
         #[serde(default = "default_family")]
         pub family: IpFamily,
     }

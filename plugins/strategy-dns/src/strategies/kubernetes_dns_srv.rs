@@ -18,22 +18,19 @@ use crate::{
 pub struct KubernetesDnsSrv(Poller);
 
 dns_options! {
-    /// Options of the `kubernetes_dns_srv` strategy, the `Kubernetes.DNSSRV` of libcluster. Each pod of a
-    /// `StatefulSet` with a headless Service is a node with the name
-    /// `application_name@POD.service.namespace.svc.cluster.local`. The name stays the same if the pod gets
-    /// another address. The Service needs at least one port. No permissions in Kubernetes are necessary. If
-    /// the name cannot be looked up, the known nodes stay and the topology is degraded.
+    /// libcluster's `Kubernetes.DNSSRV`. Each pod of a `StatefulSet` becomes the node
+    /// `application_name@POD.service.namespace.svc.cluster.local`, a name that survives address changes. It
+    /// needs a headless Service with at least one port, but no Kubernetes permissions. If a lookup fails, the
+    /// known nodes are kept and the topology is degraded.
     pub struct KubernetesDnsSrvConfig {
-        /// Name of the headless Service, which is the `serviceName` of the `StatefulSet`, for example
-        /// "app-headless". Required.
+        /// The headless Service named in the `StatefulSet`'s `serviceName`, such as "app-headless".
         pub service: Domain,
-        /// Namespace of the Service, for example "prod". Required.
+        /// The Service's namespace, such as "prod".
         pub namespace: Domain,
-        /// Part of the node names before the `@`. For example, "app" finds nodes that were started as `app@`
-        /// followed by the output of `hostname -f` in their pod. Required.
+        /// Part of each node name before the `@`, such as "app" for `app@$(hostname -f)`.
         pub application_name: Basename,
-        /// Cluster domain. Default: the environment variable `CLUSTER_DOMAIN` as in libcluster, otherwise
-        /// "cluster.local". Not in libcluster.
+        /// Cluster domain. Default: `$CLUSTER_DOMAIN` as in libcluster, or "cluster.local". libcluster has no
+        /// such option.
         pub cluster_domain: Option<Domain>,
     }
 }
