@@ -174,12 +174,12 @@ impl HookConfig {
             (None, Some(_)) => self.check_post(&mut errors),
         }
         let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
-        let timeout = self.timeout;
-        if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&timeout.get()) {
-            error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
-        }
-        if let Some(debounce) = self.debounce.filter(|it| !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&it.get())) {
-            error("debounce", format!("{debounce} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+        for (key, time) in [("timeout", Some(self.timeout)), ("debounce", self.debounce)] {
+            if let Some(time) = time
+                && !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&time.get())
+            {
+                error(key, format!("{time} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+            }
         }
         if self.give_up_after.is_some_and(|after| after.get().is_zero()) {
             error("give_up_after", "must be greater than 0".to_owned());

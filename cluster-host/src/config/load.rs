@@ -397,9 +397,6 @@ fn take(value: &mut Value, key: &str, has_type: fn(&Value) -> bool) -> Option<Va
 /// Returns the text of a file, or why it cannot be used.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
-    if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        return Err("this is a directory, not a file".to_owned());
-    }
     let mut bytes = Vec::new();
     file.take(CONFIG_BYTES_MAX + 1)
         .read_to_end(&mut bytes)

@@ -321,7 +321,7 @@ fn reports_why_a_file_cannot_be_read() {
     "#]]
     .assert_eq(&load("missing.toml", None));
     expect![[r#"
-        DIR/: this is a directory, not a file
+        DIR/: cannot read the file: Is a directory (os error 21)
     "#]]
     .assert_eq(&load("", None));
     expect![[r#"

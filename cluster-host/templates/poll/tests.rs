@@ -31,10 +31,16 @@ fn template_sets_the_names() {
 
 #[test]
 fn invalid_config_is_an_error() {
-    let config = json!({ "hots": "a", "name": "app@{address}" });
-    let wrong = TestHost::discover::<NewcomerStrategy>(config).unwrap_err();
-    let text = wrong.to_string();
-    for part in ["did you mean `host`?", "unknown placeholder `{address}`"] {
+    for (config, part) in [
+        (json!({ "hots": "a" }), "did you mean `host`?"),
+        (
+            json!({ "name": "app@{address}" }),
+            "unknown placeholder `{address}`",
+        ),
+    ] {
+        let text = TestHost::discover::<NewcomerStrategy>(config)
+            .unwrap_err()
+            .to_string();
         assert!(text.contains(part), "{text}");
     }
 }

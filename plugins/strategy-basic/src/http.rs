@@ -167,7 +167,7 @@ impl Discover for Http {
             mapping: config.mapping(),
             url: config.url.clone(),
             token: config.token.clone().map(|token| TokenSource::new(token, config.options())),
-            pagination: config.next.clone().map(NextPage::into_pagination),
+            pagination: config.next.clone().map(|next| next.0),
             blocking_query: config.index_header.clone().map(|header| BlockingQuery::new(header, wait)),
             known: KnownNodes::default(),
             retry_after: None,

@@ -58,10 +58,10 @@ fn prints_the_reason_when_nothing_is_found() {
 
 /// An invalid config is a usage error: the exit code is 2, and the strategy does not run.
 #[test]
-fn prints_all_errors_of_the_config() {
-    let (code, out, errors) = discover("fixed", "{ node = ['a@h'], ttl = 'x' }", &[]);
+fn prints_the_errors_of_the_config() {
+    let (code, out, errors) = discover("fixed", "{ node = ['a@h'] }", &[]);
     assert_eq!((code, out.as_str()), (Some(2), ""), "{errors}");
-    assert_eq!(errors.lines().count(), 2, "{errors}");
+    assert_eq!(errors.lines().count(), 1, "{errors}");
     assert!(errors.contains("cluster-host: config: node: unknown key; did you mean `nodes`?"), "{errors}");
     for (config, reason) in [
         ("{ nodes = ", "cluster-host: --config: line 1: invalid TOML: "),

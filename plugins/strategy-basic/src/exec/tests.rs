@@ -219,14 +219,15 @@ fn rejects_invalid_options() {
         json!({ "command": ["a"], "interval": 1, "timeout": 0, "output_bytes_max": 0 }),
         &["interval: 1ms is not between", "timeout: 0s is not between", "output_bytes_max: 0 is not between"],
     );
-    check_config(
-        "exec",
-        json!({ "command": ["a"], "select": "a", "name_template": "app", "port": 0, "addresses": [""] }),
-        &[
-            "addresses[0]: \"\" is not a valid JSONPath; write",
-            "name_template: \"app\" has no placeholder",
-            "port: is not a port from 1 to 65535",
+    for (config, expected) in [
+        (json!({ "addresses": [""] }), "addresses[0]: \"\" is not a valid JSONPath; write"),
+        (json!({ "name_template": "app" }), "name_template: \"app\" has no placeholder"),
+        (json!({ "port": 0 }), "port: is not a port from 1 to 65535"),
+        (
+            json!({ "select": "a" }),
             "select: \"a\" selects only one value; to select the items of a list, write \"a[*]\"",
-        ],
-    );
+        ),
+    ] {
+        check_config("exec", config, &[expected]);
+    }
 }

@@ -10,7 +10,7 @@ use cluster_sdk::{
 /// `{ header = …, query = … }`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
 #[schemars(crate = "cluster_sdk::schemars", with = "NextPageOption")]
-pub struct NextPage(Pagination);
+pub struct NextPage(pub(super) Pagination);
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(crate = "cluster_sdk::schemars")]
@@ -19,12 +19,6 @@ enum NextPageOption {
     Name(String),
     Token { pointer: String, query: String },
     Header { header: String, query: String },
-}
-
-impl NextPage {
-    pub(super) fn into_pagination(self) -> Pagination {
-        self.0
-    }
 }
 
 impl<'de> Deserialize<'de> for NextPage {

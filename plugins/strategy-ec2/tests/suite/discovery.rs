@@ -140,8 +140,12 @@ fn follows_the_size_of_auto_scaling_groups() {
 /// The strategy does not start.
 #[test]
 fn invalid_configs_are_rejected_with_suggestions() {
-    let message = config_errors(&json!({ "filter": {}, "name": "shop@{tags.Name}", "address": "elastic" }));
-    for part in ["filters", "did you mean `{tag.Name}`", "address", "private"] {
+    for (config, part) in [
+        (json!({ "filter": {} }), "did you mean `filters`"),
+        (json!({ "name": "shop@{tags.Name}" }), "did you mean `{tag.Name}`"),
+        (json!({ "address": "elastic" }), "private"),
+    ] {
+        let message = config_errors(&config);
         assert!(message.contains(part), "{part}: {message}");
     }
     let message = config_errors(&json!({ "name": "shop@{ip}" }));

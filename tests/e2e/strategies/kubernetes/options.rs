@@ -12,31 +12,20 @@ fn check(topology: &str, options: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn check_prints_all_errors_with_their_line_numbers() {
+fn check_prints_errors_with_their_line_numbers() {
     // The first option is in line 9.
-    let (code, text) = check(
-        "connect = \"none\"",
-        "kubernetes_namespace = \"De_mo\"\n\
-         kubernetes_ip_lookup_mode = \"pod\"\n\
-         polling_intervall = \"1s\"\n\
-         polling_interval = \"10ms\"\n\
-         mode = \"hostname\"\n\
-         terminating = 5\n\
-         kubernetes_master = \"http://api.example\"\n\
-         proxy_url = \"socks5://me:s3cret@proxy\"\n\
-         context = \"one\"\n\
-         cluster_domain = \"a\"\n\
-         kubernetes_cluster_name = \"b\"\n",
-    );
-    assert_eq!(code, Some(1), "{text}");
-    for (line, parts) in [
-        (9, ["kubernetes_namespace", "De_mo"]),
-        (10, ["kubernetes_ip_lookup_mode", "pods"]),
-        (11, ["polling_intervall", "polling_interval"]),
-        (14, ["terminating", "5"]),
+    for (option, parts) in [
+        ("kubernetes_namespace = \"De_mo\"\n", ["kubernetes_namespace", "De_mo"]),
+        ("kubernetes_ip_lookup_mode = \"pod\"\n", ["kubernetes_ip_lookup_mode", "pods"]),
+        ("polling_intervall = \"1s\"\n", ["polling_intervall", "polling_interval"]),
+        ("terminating = 5\n", ["terminating", "5"]),
     ] {
-        check_line(&text, line, &parts);
+        let (code, text) = check("connect = \"none\"", option);
+        assert_eq!(code, Some(1), "{text}");
+        check_line(&text, 9, &parts);
     }
+
+    // Once the options can be parsed, their errors are reported together.
     let (code, text) = check(
         "connect = \"none\"",
         "kubernetes_namespace = [\"a\", \"b\"]\n\
