@@ -44,7 +44,7 @@ pub struct PostgresConfig {
     /// Interoperate with `libcluster_postgres` nodes on this channel. Its default there is the Erlang cookie,
     /// with `_` for anything but letters and digits, so treat it as a secret.
     pub channel_name: Option<Secret>,
-    /// This is state, and not an option. Of the values of a registry, only the config outlasts a connection.
+    /// State, not an option. It lives here because only a registry's config outlasts a connection.
     #[serde(skip)]
     pub(crate) history: History,
     /// This is state too.

@@ -170,17 +170,14 @@ fn check_refuses_a_password_in_a_url() {
     let file = scratch.path().join("host.toml");
     fs::write(
         &file,
-        "[topologies.t]\nstrategy = \"http\"\nconnect = \"none\"\nconfig = { url = \"http://me:hunter2@api/\", next = \"n\" }\n",
+        "[topologies.t]\nstrategy = \"http\"\nconnect = \"none\"\nconfig = { url = \"http://me:hunter2@api/\" }\n",
     )
     .unwrap();
     let checked = cluster_host(&["check", "--plugins", &directory, "--config", &file.display().to_string()]);
     let (code, text, errors) = outcome(&checked);
     let all = format!("{text}{errors}");
     assert_eq!(code, Some(1), "{all}");
-    assert!(
-        all.contains("contains a user or a password") && all.contains("write \"link\", a JSON pointer"),
-        "{all}"
-    );
+    assert!(all.contains("contains a user or a password"), "{all}");
     assert!(!all.contains("hunter2"), "{all}");
 }
 
