@@ -11,7 +11,7 @@ use tokio::io::{join, sink};
 use crate::{
     dist::{
         frame::{Frame, Frames},
-        handshake::{self, Hello, Length, Name},
+        handshake::{self, Hello, Length},
         responder, term,
     },
     epmd::message::{parse_names_response, parse_port_response},
@@ -20,17 +20,16 @@ use crate::{
 /// Decodes the input as the frames of a connection, and as a term that is then encoded again.
 pub fn erlang_term(input: &[u8]) {
     if let Ok((decoded, _rest)) = term::decode(input) {
-        black_box(decoded.to_string());
+        black_box(decoded.summary());
         let mut encoded = Vec::new();
         decoded.encode_versioned(&mut encoded);
-        // The terms may differ: an empty string becomes an empty list.
         assert!(matches!(term::decode(&encoded), Ok((_, []))), "invalid encoding of {decoded:?}");
     }
     let mut frames = Frames::default();
     frames.buffer().extend_from_slice(input);
     while let Ok(Some(frame)) = frames.next() {
         if let Frame::Message { control, payload } = frame {
-            black_box(responder::respond(&control, payload.as_ref()));
+            black_box(responder::respond(control, payload.as_ref()));
         }
     }
 }
@@ -42,13 +41,13 @@ pub fn epmd(input: &[u8]) {
 
 /// Runs the handshake in each form. The input is all that the other node sends.
 pub fn handshake(input: &[u8]) {
-    let (name, creation, cookie) = ("me@host", 1, b"cookie");
+    let name = "me@host";
     let stream = || join(input, sink());
     let roles = pin!(async {
         drop(handshake::request_flags(&mut stream(), name).await);
         for length in [Length::Two, Length::Four] {
-            let hello = Hello { name: Name::Static { name, creation }, cookie };
-            drop(handshake::initiate(&mut stream(), length, hello, None).await);
+            let hello = Hello { name, cookie: b"cookie" };
+            drop(handshake::initiate(&mut stream(), length, hello, "fxb@127.0.0.1").await);
         }
     });
     let poll = roles.poll(&mut Context::from_waker(Waker::noop()));

@@ -9,7 +9,7 @@ mod epmd;
 pub mod fuzz;
 mod strategies;
 
-pub use connector::{DisconnectLive, Erlang, ErlangConfig, NodeChoice, OnStop};
+pub use connector::{DisconnectLive, Erlang, ErlangConfig};
 pub use strategies::{
     Epmd, EpmdConfig, ErlangHosts, ErlangHostsConfig, IgnoredTimeout, LocalEpmd, LocalEpmdConfig,
 };

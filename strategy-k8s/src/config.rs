@@ -1,14 +1,14 @@
 //! Options of the `kubernetes` strategy.
 
 use std::{
-    borrow::Cow,
     net::IpAddr,
     path::{Path, PathBuf},
 };
 
 use cluster_sdk::{
     ConfigDuration, ConfigError,
-    schemars::{JsonSchema, Schema, SchemaGenerator, json_schema},
+    config::{OneOrMany, one_or_many},
+    schemars::JsonSchema,
     serde::{Deserialize, Deserializer, de},
 };
 
@@ -33,16 +33,14 @@ pub struct KubernetesConfig {
     /// Label selector for EndpointSlices, which have the labels of their Service, or for pods if
     /// `kubernetes_ip_lookup_mode` is "pods". Required unless `kubernetes_service_name` is set, which then
     /// selects the EndpointSlices of that Service. Example: "app=myapp,tier in (web,api)".
-    #[serde(default)]
     pub kubernetes_selector: Option<String>,
     /// Namespace, or list of up to 64 namespaces. "*" selects all namespaces, and requires a ClusterRole.
     /// Default: the namespace of the service account or of the kubeconfig's context. libcluster supports one
     /// namespace.
-    #[serde(default)]
+    #[schemars(with = "Option<OneOrMany<String>>")]
     pub kubernetes_namespace: Option<Namespaces>,
     /// Name of the headless Service that gives the pods their host names. Required if `mode` is "hostname":
     /// the name is part of the node names.
-    #[serde(default)]
     pub kubernetes_service_name: Option<String>,
     /// Directory with the files `token`, `ca.crt` and `namespace` of the service account. The token is read
     /// again for each request. Default "/var/run/secrets/kubernetes.io/serviceaccount".
@@ -53,11 +51,9 @@ pub struct KubernetesConfig {
     /// unless the name ends with the domain or with a dot. Default: the environment variables
     /// `KUBERNETES_SERVICE_HOST` and `KUBERNETES_SERVICE_PORT`, which each pod has, otherwise
     /// "kubernetes.default.svc".
-    #[serde(default)]
     pub kubernetes_master: Option<String>,
     /// Name of the cluster. The cluster domain is this name followed by ".local". Default "cluster". The
     /// environment variable `CLUSTER_DOMAIN` has priority, also in node names, where libcluster ignores it.
-    #[serde(default)]
     pub kubernetes_cluster_name: Option<String>,
     /// Source of the addresses: "endpoints" for Services, or "pods". With "endpoints", EndpointSlices are
     /// read, or Endpoints if the API server refuses EndpointSlices. `endpoint_slices` has the same effect.
@@ -85,45 +81,31 @@ pub struct KubernetesConfig {
     /// probe) or "all". A pod that terminates is leaving while it serves, and with "all" until it is deleted.
     /// Default "ready". If `kubernetes_ip_lookup_mode` is "pods", the default is "all" as in libcluster, but
     /// without pods that have ended.
-    #[serde(default)]
     pub include: Option<Include>,
-    /// Handling of pods that terminate: "leaving" keeps existing connections and makes no new ones, "drop"
-    /// removes the node immediately. Default "leaving". Not in libcluster, whose Endpoints contain no such
-    /// pods.
-    #[serde(default)]
-    pub terminating: Terminating,
     /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default with "pods": the primary address
     /// of each pod, as in libcluster. Default with Services: the family of the address in the name of the
     /// local node, or of `pod_ip`, or of `KUBERNETES_SERVICE_HOST`, otherwise "ipv4". Not in libcluster.
-    #[serde(default)]
     pub prefer: Option<IpFamily>,
     /// Field selector, for example "metadata.name=myapp-abc", or "spec.nodeName!=node-7" for pods. Not in
     /// libcluster.
-    #[serde(default)]
     pub field_selector: Option<String>,
     /// Cluster domain. It has priority over `CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in
     /// libcluster.
-    #[serde(default)]
     pub cluster_domain: Option<String>,
     /// Path of a kubeconfig file. It replaces the service account outside of a cluster. Not in libcluster.
-    #[serde(default)]
     pub kubeconfig: Option<PathBuf>,
     /// Context of the kubeconfig. Default: its current context. Not in libcluster.
-    #[serde(default)]
     pub context: Option<String>,
     /// PEM file with the CA certificates for the API server. Default: `ca.crt` of the service account, or the
     /// certificates of the kubeconfig. Not in libcluster.
-    #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// PEM file with self-signed certificates of the API server. If it is set, only these certificates are
     /// accepted. The file is read for each connection. If a CA issued the certificate of the server, use
     /// `ca_file` instead.
-    #[serde(default)]
     pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
     /// URL of an HTTP proxy, for example `http://proxy.example:3128`. Default: no proxy, or the proxy of the
     /// kubeconfig. The environment variable `HTTPS_PROXY` has no effect; to use it, write `"${HTTPS_PROXY}"`.
     /// Not in libcluster.
-    #[serde(default)]
     pub proxy_url: Option<String>,
     /// Whether to accept any server certificate, and "http://" URLs. An attacker on the network can then read
     /// the token and change the list of nodes. Default false. libcluster before 3.5.1 does this if `ca.crt`
@@ -133,11 +115,9 @@ pub struct KubernetesConfig {
     /// Name of the pod that runs `cluster-host`. It identifies this pod if the local node has another name
     /// than the options give it. Default: the environment variable `POD_NAME`, otherwise `HOSTNAME`. Not in
     /// libcluster.
-    #[serde(default)]
     pub pod_name: Option<String>,
     /// IP address of the pod that runs `cluster-host`, for the same purpose. Default: the environment
     /// variable `POD_IP`. Not in libcluster.
-    #[serde(default)]
     pub pod_ip: Option<IpAddr>,
 }
 
@@ -180,18 +160,6 @@ pub enum Include {
     Serving,
     /// All pods that have not ended.
     All,
-}
-
-/// Handling of pods that terminate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
-pub enum Terminating {
-    /// Keeps existing connections, and makes no new ones.
-    #[default]
-    Leaving,
-    /// Removes the node immediately.
-    Drop,
 }
 
 /// IP family of an address.
@@ -348,21 +316,11 @@ impl IpFamily {
 
 impl<'de> Deserialize<'de> for Namespaces {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        #[derive(Deserialize)]
-        #[serde(
-            crate = "cluster_sdk::serde",
-            untagged,
-            expecting = "a namespace, a list of namespaces, or \"*\""
-        )]
-        enum NamespacesOption {
-            One(String),
-            Many(Vec<String>),
+        let mut names: Vec<String> = one_or_many(deserializer)?;
+        if names == ["*"] {
+            return Ok(Self::All);
         }
-        let mut names = match NamespacesOption::deserialize(deserializer)? {
-            NamespacesOption::One(all) if all == "*" => return Ok(Self::All),
-            NamespacesOption::One(name) => vec![name],
-            NamespacesOption::Many(names) => names,
-        };
+
         let is_name = |name: &String| {
             let label = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
             (1..=63).contains(&name.len()) && name.bytes().all(label)
@@ -383,18 +341,6 @@ impl<'de> Deserialize<'de> for Namespaces {
             return Err(de::Error::custom(message));
         }
         Ok(Self::Names(names))
-    }
-}
-
-impl JsonSchema for Namespaces {
-    fn inline_schema() -> bool {
-        true
-    }
-    fn schema_name() -> Cow<'static, str> {
-        "Namespaces".into()
-    }
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "anyOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::config::{Include, Terminating};
+use crate::config::Include;
 
 /// Address of a pod in one object. It can also be an address that was written into a Service by hand.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,18 +55,19 @@ impl Condition {
         Self { ready, serving: serving.unwrap_or(ready), terminating: terminating.unwrap_or(false) }
     }
 
-    /// Returns the status of the pod, or `None` if it is not included. `ready` alone is not enough: a Service
-    /// that publishes all pods as ready does so until they end.
-    pub(crate) fn status(self, include: Include, terminating: Terminating) -> Option<PodStatus> {
+    /// Returns the pod's status in the topology.
+    pub(crate) fn status(self, include: Include) -> PodStatus {
+        // This comes first because a Service with `publishNotReadyAddresses` calls a pod ready until it is gone.
         if self.terminating {
-            return (terminating == Terminating::Leaving).then_some(PodStatus::Leaving);
+            return PodStatus::Leaving;
         }
+
         let is_ready = match include {
             Include::Ready => self.ready,
             Include::Serving => self.serving,
             Include::All => true,
         };
-        Some(if is_ready { PodStatus::Member } else { PodStatus::NotReady })
+        if is_ready { PodStatus::Member } else { PodStatus::NotReady }
     }
 }
 
@@ -92,11 +93,9 @@ mod tests {
         ];
         for (what, (ready, serving, terminating), expected) in rows {
             let condition = Condition::new(ready, serving, terminating);
-            let found = [Include::Ready, Include::Serving, Include::All]
-                .map(|include| condition.status(include, Terminating::Leaving));
-            assert_eq!(found, expected.map(Some), "{what}");
-            let dropped = condition.status(Include::All, Terminating::Drop);
-            assert_eq!(dropped.is_some(), !condition.terminating, "{what}");
+            let found =
+                [Include::Ready, Include::Serving, Include::All].map(|include| condition.status(include));
+            assert_eq!(found, expected, "{what}");
         }
     }
 }

@@ -37,9 +37,7 @@ use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy};
 use futures_util::future::{join, join_all};
 use tokio::{sync::mpsc, time::sleep};
 
-pub use self::config::{
-    Include, IpFamily, KubernetesConfig, LookupMode, Mode, NAMESPACES_MAX, Namespaces, Terminating,
-};
+pub use self::config::{Include, IpFamily, KubernetesConfig, LookupMode, Mode, NAMESPACES_MAX, Namespaces};
 use self::{
     client::{ClientConfig, ClientConfigError},
     environment::PodEnvironment,

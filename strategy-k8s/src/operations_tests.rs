@@ -158,28 +158,6 @@ fn pods_are_up_if_they_are_ready_and_leaving_if_they_terminate() {
     }
 }
 
-/// Covers a watch and polling.
-#[test]
-fn dropped_pods_are_removed_when_they_terminate() {
-    for (name, poll) in
-        [("scale-10-to-3", false), ("scale-10-to-0", false), ("scale-10-to-3", true), ("scale-10-to-0", true)]
-    {
-        simulate(async || {
-            let server = ApiServer::new();
-            let options = json!({ "terminating": "drop", "poll": poll, "polling_interval": "500ms" });
-            let daemon = play(name, &server, options, |daemon, step| {
-                if !poll {
-                    assert_eq!(daemon.addresses(), step.addresses(|pod| pod["ready"] == true), "{name}");
-                }
-            })
-            .await;
-            sleep(Duration::from_secs(1)).await;
-            let last = Scenario::open(name).steps().last().unwrap().clone();
-            assert_eq!(daemon.addresses(), last.addresses(|_| true), "{name}, poll: {poll}");
-        });
-    }
-}
-
 /// Covers a Role that permits only Endpoints.
 #[test]
 fn endpoints_remove_the_pods_of_a_deployment_that_was_scaled_down() {

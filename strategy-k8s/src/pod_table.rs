@@ -416,9 +416,7 @@ impl PodTable {
             serving: any(|condition| condition.serving),
             terminating: any(|condition| condition.terminating),
         };
-        let Some(status) = condition.status(self.policy.include, self.policy.terminating) else {
-            return PodState::Excluded;
-        };
+        let status = condition.status(self.policy.include);
         let marked =
             |node: &Node| if condition.serving { node.clone() } else { node.clone().with_not_serving() };
         let mut invalid = PodState::Unlisted;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use cluster_sdk::NodeName;
 
 use crate::{
-    config::{Include, IpFamily, KubernetesConfig, Terminating},
+    config::{Include, IpFamily, KubernetesConfig},
     endpoint::Endpoint,
     environment::PodEnvironment,
     naming::Naming,
@@ -16,7 +16,6 @@ use crate::{
 pub(crate) struct Policy {
     pub(crate) naming: Naming,
     pub(crate) include: Include,
-    pub(crate) terminating: Terminating,
     /// Option `prefer`.
     pub(crate) configured_family: Option<IpFamily>,
     /// Family of the slices to use if a Service has both. Slices do not show which one is the primary family.
@@ -46,7 +45,6 @@ impl Policy {
         Self {
             naming,
             include: config.include(),
-            terminating: config.terminating,
             configured_family: config.prefer,
             prefer: config.prefer.or_else(|| own.family()).or(environment.family).unwrap_or(IpFamily::Ipv4),
             own,

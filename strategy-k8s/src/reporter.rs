@@ -202,36 +202,42 @@ impl State {
         }
     }
 
+    /// Combines the watchers' health into the topology's. The worst kind wins.
     fn health(&self) -> Health {
-        let of = |is_kind: fn(&Health) -> bool| {
-            let mut matching =
-                self.watchers.values().map(|watcher| &watcher.health).filter(|health| is_kind(health));
-            let first = matching.next().cloned();
-            (first, matching.count())
-        };
-        let with_others = |reason: Reason, others: usize| match others {
-            0 => reason,
-            _ => reason.map_message(|message| format!("{message} (and {others} other namespaces likewise)")),
-        };
-        if let (Some(Health::Denied(reason)), others) = of(|health| matches!(health, Health::Denied(_))) {
-            return Health::Denied(with_others(reason, others));
+        let mut denied = Vec::new();
+        let mut degraded = Vec::new();
+        let mut notes = Vec::new();
+        let mut is_starting = false;
+        for watcher in self.watchers.values() {
+            match &watcher.health {
+                Health::Denied(reason) => denied.push(reason),
+                Health::Degraded(reason) => degraded.push(reason),
+                Health::Healthy(note) => notes.extend(note),
+                Health::Starting => is_starting = true,
+            }
         }
-        if let (Some(Health::Degraded(reason)), others) = of(|health| matches!(health, Health::Degraded(_))) {
-            return Health::Degraded(with_others(reason, others));
+
+        if let Some(reason) = summarize(&denied) {
+            Health::Denied(reason)
+        } else if let Some(reason) = summarize(&degraded) {
+            Health::Degraded(reason)
+        } else if let Some(refused) = self.refused {
+            Health::Degraded(refused.to_string().into())
+        } else if is_starting {
+            Health::Starting
+        } else {
+            Health::Healthy(Reason::join(self.table.note().into_iter().chain(summarize(&notes))))
         }
-        if let Some(refused) = self.refused {
-            return Health::Degraded(refused.to_string().into());
-        }
-        if self.watchers.values().any(|watcher| watcher.health == Health::Starting) {
-            return Health::Starting;
-        }
-        let (note, others) = of(|health| matches!(health, Health::Healthy(Some(_))));
-        let note = match note {
-            Some(Health::Healthy(Some(note))) => Some(with_others(note, others)),
-            _ => None,
-        };
-        Health::Healthy(Reason::join(self.table.note().into_iter().chain(note)))
     }
+}
+
+/// Returns the first namespace's reason, and only counts the others, because they usually share its cause.
+fn summarize(reasons: &[&Reason]) -> Option<Reason> {
+    let first = (*reasons.first()?).clone();
+    Some(match reasons.len() - 1 {
+        0 => first,
+        others => first.map_message(|message| format!("{message} (and {others} other namespaces likewise)")),
+    })
 }
 
 impl ReportSink for Context {

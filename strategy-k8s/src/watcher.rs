@@ -44,7 +44,6 @@ use crate::{
     object::{EndpointSlice, Endpoints, Object, ObjectKind, Pod},
     pod_table::Scope,
     query::ObjectQuery,
-    rbac::RbacResource,
     reason,
     reporter::{Health, ReportSink, Reporter, WatcherId},
 };
@@ -248,7 +247,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     fn give_up_watching<O: Object>(&mut self, error: &ApiError) -> Duration {
         // During a fallback, the Role that its note suggests also permits watches.
         if self.fallback.is_none() {
-            let why = reason::polling(error, rbac_resource::<O>(), self.namespace.as_deref());
+            let why = reason::polling(error, O::KIND.resource(), self.namespace.as_deref());
             let interval = self.query.polling_interval;
             self.no_watch = Some(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
         }
@@ -400,7 +399,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Reports an error, and waits before the next attempt.
     async fn fail<O: Object>(&mut self, error: &ApiError) {
-        let what = reason::failed_request(error, O::PLURAL, &self.place(), &self.query.server);
+        let what =
+            reason::failed_request(error, O::KIND.resource().plural, &self.place(), &self.query.server);
         let health = match error.kind {
             ErrorKind::Unauthenticated => Health::Denied(what),
             _ => Health::Degraded(what),
@@ -424,11 +424,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Returns a note and a health for a refused kind of object. The note is used if the next kind works.
     fn refusal(&self, kind: ObjectKind, error: &ApiError) -> (Reason, Health) {
-        let resource = match kind {
-            ObjectKind::EndpointSlices => rbac_resource::<EndpointSlice>(),
-            ObjectKind::Endpoints => rbac_resource::<Endpoints>(),
-            ObjectKind::Pods => rbac_resource::<Pod>(),
-        };
+        let resource = kind.resource();
         let what = reason::failed_request(error, resource.plural, &self.place(), &self.query.server);
         let fallback = "Endpoints are used, which contain at most 1,000 addresses and no terminating pods";
         let note = |what: Reason| what.map_message(|message| format!("{message}: {fallback}"));
@@ -439,10 +435,6 @@ impl<H: ReportSink> NamespaceWatcher<H> {
             what.with_help(reason::missing_permission_help(resource, self.namespace.as_deref(), error));
         (note(what.clone()), Health::Denied(what))
     }
-}
-
-fn rbac_resource<O: Object>() -> RbacResource {
-    RbacResource { group: O::GROUP, plural: O::PLURAL }
 }
 
 /// Returns the objects of all pages of the list.

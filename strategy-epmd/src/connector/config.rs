@@ -1,8 +1,8 @@
 //! Options of the connector `erlang`.
 
-use std::{fmt, path::PathBuf, str::FromStr};
+use std::path::PathBuf;
 
-use cluster_sdk::{ConfigError, LocalNode, NodeName};
+use cluster_sdk::{ConfigError, LocalNode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
@@ -18,10 +18,6 @@ use crate::{
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ErlangConfig {
-    /// Name of the local BEAM node. "auto" uses the only visible node that is registered at the
-    /// local epmd. Default: `[node].name`.
-    #[schemars(with = "Option<String>")]
-    pub node: Option<NodeChoice>,
     /// File with the cookie of the cluster. A line break at its end is ignored. The file is read again for
     /// each connection. Default `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
@@ -38,9 +34,6 @@ pub struct ErlangConfig {
     /// connections. Since OTP 25, `prevent_overlapping_partitions` answers the loss of one connection to a
     /// running node by closing all others. Default "auto".
     pub disconnect_live: DisconnectLive,
-    /// Behaviour when `cluster-host` stops. "keep": the connections of the BEAM node stay. "leave":
-    /// the node leaves the cluster with `global:disconnect/0`. Default "keep".
-    pub on_stop: OnStop,
     /// TLS for the Erlang distribution (`-proto_dist inet_tls`). Without this option, connections are not
     /// encrypted.
     pub(crate) tls: Option<TlsConfig>,
@@ -57,26 +50,6 @@ pub enum DisconnectLive {
     Always,
     /// Never.
     Never,
-}
-
-/// Behaviour of the local BEAM node when `cluster-host` stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum OnStop {
-    /// The node stays in the cluster.
-    #[default]
-    Keep,
-    /// The node leaves the cluster.
-    Leave,
-}
-
-/// Choice of the local BEAM node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NodeChoice {
-    /// Only visible node at the local epmd.
-    Auto,
-    /// Node with this name.
-    Name(NodeName),
 }
 
 impl ErlangConfig {
@@ -98,46 +71,19 @@ impl ErlangConfig {
     /// Returns all errors that the types do not exclude.
     pub(crate) fn errors(&self, local: &LocalNode) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
         if self.cookie_file.is_some() && self.cookie_env.is_some() {
-            error("cookie_env", "has no effect together with cookie_file; remove one of them");
+            let message = "has no effect together with cookie_file; remove one of them";
+            errors.push(ConfigError::new("cookie_env", message));
         }
-        match (&self.node, &local.name) {
-            (None, None) => error(
-                "node",
-                "is required; set [node].name to the name of the local BEAM node, or node to \"name@host\" or \"auto\"; \
-                 without a BEAM node, set connect = \"none\"",
-            ),
-            (Some(NodeChoice::Name(node)), Some(name)) if node != name => {
-                error("node", &format!("differs from [node].name, which is {name}; remove one of them"));
-            }
-            _ => {}
+        if local.name.is_none() {
+            let message = "needs the name of the local BEAM node; set [node].name, or without a BEAM node, set \
+                           connect = \"none\"";
+            errors.push(ConfigError::new("", message));
         }
+
         let tls = self.tls.iter().flat_map(TlsConfig::validate);
         errors.extend(tls.map(|error| error.within("tls")));
         errors
-    }
-}
-
-impl FromStr for NodeChoice {
-    type Err = cluster_sdk::NameError;
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "auto" { Ok(Self::Auto) } else { text.parse().map(Self::Name) }
-    }
-}
-
-impl fmt::Display for NodeChoice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Auto => f.write_str("auto"),
-            Self::Name(name) => write!(f, "{name}"),
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for NodeChoice {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
     }
 }
 

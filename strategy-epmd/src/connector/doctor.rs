@@ -11,14 +11,14 @@ use cluster_sdk::{Check, LocalNode, NodeName};
 use tokio::time::sleep;
 
 use super::{
-    config::{ErlangConfig, NodeChoice},
+    config::ErlangConfig,
     cookie::{Cookie, CookieWithSource},
     probe::{list, mismatch, probe_name},
 };
 use crate::{
     dist::{
         dial::{DialError, Dialer, Stage, alive},
-        handshake::{HandshakeError, Hello, Name, UNREGISTERED_CREATION},
+        handshake::{HandshakeError, Hello},
         tls::TlsConfig,
     },
     epmd::{EpmdClient, EpmdError, default_port},
@@ -43,8 +43,6 @@ struct NodeCheck<'a> {
     /// Source of the cookie.
     source: String,
     node: &'a NodeName,
-    /// Whether this is the local BEAM node.
-    is_own: bool,
 }
 
 /// Checks what all connections need: the cookie and the local BEAM node.
@@ -53,42 +51,27 @@ pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Ve
     if let Some(warning) = config.tls.as_ref().and_then(TlsConfig::keyfile_exposed) {
         checks.push(Check::warn("tls key", warning.message(), warning.help().unwrap_or_default()));
     }
-    let Some(own) = own_name(config, local) else {
-        checks.extend(check_epmd(config).await);
-        return checks;
-    };
-    match cookie {
-        Some(cookie) => checks.extend(node_check(config, &own, &own, cookie).run().await),
-        None => checks.extend(check_epmd(config).await),
+    match (&local.name, cookie) {
+        (Some(own), Some(cookie)) => checks.extend(node_check(config, own, own, cookie).run().await),
+        // There can be no handshake, but epmd can still show which nodes are running.
+        _ => checks.extend(check_epmd(config).await),
     }
     checks
 }
 
 /// Checks the connection to a node.
 pub(super) async fn check_node(config: &ErlangConfig, node: &NodeName, local: &LocalNode) -> Vec<Check> {
-    let Some(own) = own_name(config, local) else {
-        return vec![Check::skipped(
-            "name",
-            "the name of the local node is unknown, because node is \"auto\"",
-        )];
-    };
-    if let Some(mismatch) = mismatch(&own, node) {
+    // Validation has already reported a missing name.
+    let Some(own) = &local.name else { return Vec::new() };
+    if let Some(mismatch) = mismatch(own, node) {
         let help = format!(
             "start both with -name, or both with -sname; then correct [node].name and the source of {node}"
         );
         return vec![Check::fail("name", mismatch, help)];
     }
     match config.cookie().read() {
-        Ok(CookieWithSource { cookie, .. }) => node_check(config, &own, node, cookie).run().await,
+        Ok(CookieWithSource { cookie, .. }) => node_check(config, own, node, cookie).run().await,
         Err(_) => vec![Check::skipped("handshake", "there is no cookie")],
-    }
-}
-
-fn own_name(config: &ErlangConfig, local: &LocalNode) -> Option<NodeName> {
-    match &config.node {
-        Some(NodeChoice::Auto) => None,
-        Some(NodeChoice::Name(name)) => Some(name.clone()),
-        None => local.name.clone(),
     }
 }
 
@@ -99,7 +82,7 @@ fn node_check<'a>(
     cookie: Cookie,
 ) -> NodeCheck<'a> {
     let source = config.cookie().to_string();
-    NodeCheck { dialer: config.dialer(), own, cookie, source, node, is_own: own == node }
+    NodeCheck { dialer: config.dialer(), own, cookie, source, node }
 }
 
 fn check_cookie(config: &ErlangConfig) -> (Vec<Check>, Option<Cookie>) {
@@ -123,9 +106,8 @@ async fn check_epmd(config: &ErlangConfig) -> Vec<Check> {
         return vec![Check::skipped("epmd", "epmd is not used, because port is set")];
     }
     let epmd = EpmdClient::local(dialer.epmd_port);
-    match epmd.names_and_address(EPMD_TIMEOUT).await {
-        Ok((names, _)) => {
-            let names: Vec<String> = names.into_iter().map(|name| name.alive).collect();
+    match epmd.alive_names(EPMD_TIMEOUT).await {
+        Ok(names) => {
             vec![Check::pass("epmd", format!("registered at epmd on {}: {}", epmd.at(), list(&names)))]
         }
         Err(error) => vec![epmd_check(&error, &"a node of this machine", &epmd)],
@@ -168,10 +150,7 @@ impl NodeCheck<'_> {
             }
         }
         let name = probe_name(self.own);
-        let hello = Hello {
-            name: Name::Static { name: &name, creation: UNREGISTERED_CREATION },
-            cookie: self.cookie.reveal(),
-        };
+        let hello = Hello { name: &name, cookie: self.cookie.reveal() };
         let mut dialed = self.dialer.dial(self.node, hello, CONNECT_TIMEOUT).await;
         for _ in 0..RETRIES_MAX {
             // Another connection with this name is being established, for example by another topology.
@@ -181,14 +160,14 @@ impl NodeCheck<'_> {
             sleep(RETRY_AFTER).await;
             dialed = self.dialer.dial(self.node, hello, CONNECT_TIMEOUT).await;
         }
-        let (node, tls) = (self.node, self.dialer.tls.is_some());
+
+        let node = self.node;
         match dialed {
-            Ok(dialed) => {
+            Ok(_connection) => {
                 checks.push(Check::pass("tcp", format!("{node} accepts connections")));
-                let by = if tls { " over TLS" } else { "" };
-                checks.push(Check::pass("handshake", format!("{} answers{by}", dialed.peer.name)));
+                let by = if self.dialer.tls.is_some() { " over TLS" } else { "" };
+                checks.push(Check::pass("handshake", format!("{node} answers{by}")));
                 checks.push(Check::pass("same cookie", format!("{node} has the cookie in {}", self.source)));
-                // The connection is dropped here, because only the result matters.
             }
             Err(error) => checks.extend(self.failed(&error)),
         }
@@ -197,8 +176,9 @@ impl NodeCheck<'_> {
 
     /// Checks that the node is registered at epmd.
     async fn registration(&self) -> Check {
-        let (node, alive) = (self.node, alive(self.node));
-        let epmd = EpmdClient { host: node.host().to_owned(), port: self.dialer.epmd_port };
+        let node = self.node;
+        let alive = alive(node);
+        let epmd = self.dialer.epmd(node);
         let error = match epmd.lookup(alive, EPMD_TIMEOUT).await {
             Ok(found) => {
                 let message =
@@ -218,10 +198,9 @@ impl NodeCheck<'_> {
         if !matches!(error, EpmdError::NotRegistered { .. }) {
             return epmd_check(&error, node, &epmd);
         }
-        let names = epmd.names_and_address(EPMD_TIMEOUT).await.map(|(names, _)| names).unwrap_or_default();
-        let names: Vec<String> = names.into_iter().map(|name| name.alive).collect();
+        let names = epmd.alive_names(EPMD_TIMEOUT).await.unwrap_or_default();
         let message = format!("{error}; registered there: {}", list(&names));
-        let alternative = if self.is_own {
+        let alternative = if node == self.own {
             ", or correct [node].name; without a BEAM node, set connect = \"none\""
         } else {
             ""
@@ -235,10 +214,7 @@ impl NodeCheck<'_> {
         let text = error.to_string();
         let tcp = || Check::pass("tcp", format!("{node} accepts connections"));
         match error {
-            DialError::Epmd(error) => {
-                let epmd = EpmdClient { host: node.host().to_owned(), port: self.dialer.epmd_port };
-                vec![epmd_check(error, node, &epmd)]
-            }
+            DialError::Epmd(error) => vec![epmd_check(error, node, &self.dialer.epmd(node))],
             DialError::Unresolvable { host, .. } => {
                 vec![Check::fail("resolution", text, format!("add {host} to DNS or /etc/hosts"))]
             }
@@ -325,7 +301,6 @@ impl NodeCheck<'_> {
             HandshakeError::Flags(_)
             | HandshakeError::Message(_)
             | HandshakeError::TooLong(_)
-            | HandshakeError::Unexpected
             | HandshakeError::Io(_) => {
                 failed("handshake", format!("check that an Erlang node of OTP 23 or newer listens at {at}"))
             }

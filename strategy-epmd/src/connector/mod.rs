@@ -14,7 +14,7 @@ use cluster_sdk::{
     Check, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Result,
 };
 
-pub use self::config::{DisconnectLive, ErlangConfig, NodeChoice, OnStop};
+pub use self::config::{DisconnectLive, ErlangConfig};
 use self::sidecar::Sidecar;
 
 /// The connector `erlang`.
@@ -55,6 +55,6 @@ impl Connector for Erlang {
     }
 
     async fn stop(&self) {
-        self.0.stop().await;
+        self.0.stop();
     }
 }

@@ -8,9 +8,9 @@ use super::cookie::Cookie;
 use crate::{
     dist::{
         dial::{DialError, Dialer, is_long},
-        handshake::{HandshakeError, Hello, Name, UNREGISTERED_CREATION},
+        handshake::{HandshakeError, Hello},
     },
-    epmd::{EpmdClient, EpmdError},
+    epmd::EpmdError,
 };
 
 /// Time limit of the attempt. It is shorter than that of an operation.
@@ -28,10 +28,7 @@ pub(super) async fn diagnose(
     cookie: &Cookie,
 ) -> Option<String> {
     let name = probe_name(own);
-    let hello = Hello {
-        name: Name::Static { name: &name, creation: UNREGISTERED_CREATION },
-        cookie: cookie.reveal(),
-    };
+    let hello = Hello { name: &name, cookie: cookie.reveal() };
     match dialer.dial(node, hello, TIMEOUT).await {
         // The connection is dropped immediately, because only the result matters. After `Nok`, the node still
         // handles an earlier attempt.
@@ -68,10 +65,9 @@ pub(super) async fn reason_with_names(
     if !matches!(error, DialError::Epmd(EpmdError::NotRegistered { .. })) {
         return reason(error);
     }
-    let epmd = EpmdClient { host: node.host().to_owned(), port: dialer.epmd_port };
-    let listed = epmd.names_and_address(NAMES_TIMEOUT).await.map(|(names, _)| names).unwrap_or_default();
-    let nodes =
-        listed.iter().filter_map(|entry| NodeName::try_new(&format!("{}@{}", entry.alive, node.host())).ok());
+
+    let listed = dialer.epmd(node).alive_names(NAMES_TIMEOUT).await.unwrap_or_default();
+    let nodes = listed.iter().filter_map(|alive| NodeName::try_new(&format!("{alive}@{}", node.host())).ok());
     let mut others: Vec<_> = nodes.filter(|other| !is_known(other)).map(|other| other.to_string()).collect();
     others.sort();
     if others.is_empty() { reason(error) } else { format!("{error}; registered there: {}", list(&others)) }

@@ -10,12 +10,11 @@ mod session;
 
 use std::{
     cell::{Cell, RefCell},
-    fmt,
     rc::Rc,
     time::Duration,
 };
 
-use cluster_sdk::{Backoff, ConnectorContext, NodeName, Outcome, Reason, Result, StopReason};
+use cluster_sdk::{Backoff, ConnectorContext, NodeName, Outcome, Reason, Result};
 use tokio::{
     sync::watch,
     task::{AbortHandle, spawn_local},
@@ -23,11 +22,11 @@ use tokio::{
 };
 
 use self::{
-    attach::{AttachError, AttachOptions, Attached},
+    attach::{AttachError, Attached},
     sent_names::SentNames,
     session::BeamSession,
 };
-use super::config::{DisconnectLive, ErlangConfig, OnStop};
+use super::config::{DisconnectLive, ErlangConfig};
 
 /// Wait between two attempts to connect to a local node that does not run.
 const ATTACH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(2) };
@@ -35,6 +34,7 @@ const ATTACH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap
 const LOGGED_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), cap: Duration::from_secs(30) };
 
 /// The running connector.
+#[derive(Debug)]
 pub(super) struct Sidecar {
     shared: Rc<SidecarState>,
     task: AbortHandle,
@@ -109,22 +109,9 @@ impl Sidecar {
         }
     }
 
-    pub(super) async fn stop(&self) {
-        let leaves = self.shared.config.on_stop == OnStop::Leave
-            && self.shared.ctx().stop_reason() == Some(StopReason::Leave);
-        let attachment = self.shared.attachment.borrow().clone();
-        if leaves && let Attachment::Attached(session) = attachment {
-            session.leave().await;
-        }
+    /// Detaches from the BEAM node, which keeps all its other connections.
+    pub(super) fn stop(&self) {
         self.task.abort();
-    }
-}
-
-impl fmt::Debug for Sidecar {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sidecar")
-            .field("attachment", &*self.shared.attachment.borrow())
-            .finish_non_exhaustive()
     }
 }
 
@@ -169,7 +156,7 @@ impl SidecarState {
     }
 
     fn report_identity(&self, session: &BeamSession, is_frozen: bool) {
-        let mut identity = session.identity(self.config.on_stop == OnStop::Keep);
+        let mut identity = session.identity();
         identity.is_frozen = is_frozen;
         self.ctx().local_up(&identity);
     }
@@ -199,8 +186,7 @@ async fn run(shared: Rc<SidecarState>) {
     let mut was_logged = false;
     let mut last: Option<Rc<BeamSession>> = None;
     loop {
-        let options = AttachOptions { instance, was_logged };
-        match attach::attach(&shared.config, &shared.ctx().local(), options).await {
+        match attach::attach(&shared.config, &shared.ctx().local(), instance).await {
             Ok(Attached { session, events }) => {
                 (failures, reported, was_logged) = (0, None, false);
                 // Dropping the old session ends its remaining tasks.

@@ -8,7 +8,7 @@ pub(crate) enum Control {
     /// Message to a process: the response to a call.
     Send { to: Term },
     /// Message to a registered name.
-    SendNamed { from: Term, to: Term },
+    SendNamed { to: Term },
     /// A process links to a process of this node.
     Link { from: Term, to: Term },
     /// A process removes such a link, and waits for the acknowledgement.
@@ -22,17 +22,17 @@ pub(crate) enum Control {
 }
 
 mod op {
-    pub(super) const LINK: i64 = 1;
-    pub(super) const SEND: i64 = 2;
-    pub(super) const EXIT: i64 = 3;
-    pub(super) const REG_SEND: i64 = 6;
-    pub(super) const MONITOR_P: i64 = 19;
-    pub(super) const MONITOR_P_EXIT: i64 = 21;
-    pub(super) const SEND_SENDER: i64 = 22;
-    pub(super) const SPAWN_REQUEST: i64 = 29;
-    pub(super) const SPAWN_REPLY: i64 = 31;
-    pub(super) const UNLINK_ID: i64 = 35;
-    pub(super) const UNLINK_ID_ACK: i64 = 36;
+    pub(super) const LINK: i32 = 1;
+    pub(super) const SEND: i32 = 2;
+    pub(super) const EXIT: i32 = 3;
+    pub(super) const REG_SEND: i32 = 6;
+    pub(super) const MONITOR_P: i32 = 19;
+    pub(super) const MONITOR_P_EXIT: i32 = 21;
+    pub(super) const SEND_SENDER: i32 = 22;
+    pub(super) const SPAWN_REQUEST: i32 = 29;
+    pub(super) const SPAWN_REPLY: i32 = 31;
+    pub(super) const UNLINK_ID: i32 = 35;
+    pub(super) const UNLINK_ID_ACK: i32 = 36;
 }
 
 impl Control {
@@ -42,7 +42,7 @@ impl Control {
         let number = number.as_integer()?;
         Some(match (number, rest) {
             (op::SEND | op::SEND_SENDER, [_, to, ..]) => Self::Send { to: to.clone() },
-            (op::REG_SEND, [from, _, to, ..]) => Self::SendNamed { from: from.clone(), to: to.clone() },
+            (op::REG_SEND, [_, _, to, ..]) => Self::SendNamed { to: to.clone() },
             (op::LINK, [from, to]) => Self::Link { from: from.clone(), to: to.clone() },
             (op::UNLINK_ID, [id, from, to]) => {
                 Self::Unlink { id: id.clone(), from: from.clone(), to: to.clone() }

@@ -1,22 +1,17 @@
 //! Connects to a node: epmd lookup, TCP, optional TLS, and the handshake.
 
-use std::{
-    cell::Cell,
-    fmt, io,
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{cell::Cell, fmt, io, net::SocketAddr, time::Duration};
 
 use cluster_sdk::NodeName;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpStream, lookup_host},
-    time::{Instant, timeout_at},
+    time::timeout,
 };
 
 use super::{
     connection::Stream,
-    handshake::{HandshakeError, Hello, Length, Peer, initiate},
+    handshake::{HandshakeError, Hello, Length, initiate},
     tls::{self, TlsConfig, TlsError},
 };
 use crate::epmd::{EpmdClient, EpmdError};
@@ -35,7 +30,8 @@ pub(crate) struct Dialer {
 
 /// Established connection after the handshake.
 pub(crate) struct DialedNode {
-    pub(crate) peer: Peer,
+    /// Number that changes each time the node restarts.
+    pub(crate) creation: u32,
     pub(crate) stream: Box<dyn Stream>,
 }
 
@@ -68,20 +64,8 @@ pub(crate) enum Stage {
     Handshake,
 }
 
-/// Expected node.
-#[derive(Clone, Copy)]
-struct Target<'a> {
-    /// Host part of the name, which the certificate must contain.
-    host: &'a str,
-    /// Name of the node. `None` accepts any node.
-    name: Option<&'a str>,
-}
-
-/// Current stage of a connection attempt, for the error after a timeout.
-struct Progress<'a> {
-    target: Target<'a>,
-    stage: Cell<(Stage, Option<SocketAddr>)>,
-}
+/// How far an attempt has got, and at which address, so that a timeout can say where it was stuck.
+struct Progress(Cell<(Stage, Option<SocketAddr>)>);
 
 impl Dialer {
     /// Connects to a node.
@@ -94,7 +78,13 @@ impl Dialer {
         hello: Hello<'_>,
         within: Duration,
     ) -> Result<DialedNode, DialError> {
-        self.try_addresses(node, within, async |at, progress| self.connect(at, hello, progress).await).await
+        self.try_addresses(node, within, async |at, progress| self.connect(node, at, hello, progress).await)
+            .await
+    }
+
+    /// Returns the epmd on a node's host.
+    pub(crate) fn epmd(&self, node: &NodeName) -> EpmdClient {
+        EpmdClient { host: node.host().to_owned(), port: self.epmd_port }
     }
 
     /// Checks that the node runs: opens its port, closes the sending side, and waits until the node closes
@@ -120,12 +110,9 @@ impl Dialer {
         &self,
         node: &NodeName,
         within: Duration,
-        attempt: impl AsyncFn(SocketAddr, &Progress<'_>) -> Result<T, DialError>,
+        attempt: impl AsyncFn(SocketAddr, &Progress) -> Result<T, DialError>,
     ) -> Result<T, DialError> {
-        let progress = Progress {
-            target: Target { host: node.host(), name: Some(node.as_str()) },
-            stage: Cell::new((Stage::Lookup, None)),
-        };
+        let progress = Progress(Cell::new((Stage::Lookup, None)));
         let work = async {
             let addresses = self.resolve(node, within).await?;
             let mut failure = None;
@@ -138,34 +125,14 @@ impl Dialer {
             let host = node.host().to_owned();
             Err(failure.unwrap_or(DialError::Unresolvable { host, source: io::ErrorKind::NotFound.into() }))
         };
-        let deadline = Instant::now() + within;
-        timeout_at(deadline, work).await.unwrap_or_else(|_elapsed| Err(progress.timeout_error()))
-    }
-
-    /// Connects to the node at this address. Its name can be anything.
-    ///
-    /// # Errors
-    /// [`DialError`].
-    pub(crate) async fn dial_at(
-        &self,
-        address: SocketAddr,
-        hello: Hello<'_>,
-        within: Duration,
-    ) -> Result<DialedNode, DialError> {
-        let host = address.ip().to_string();
-        let stage = Cell::new((Stage::Connect, Some(address)));
-        let progress = Progress { target: Target { host: &host, name: None }, stage };
-        let work = self.connect(address, hello, &progress);
-        let deadline = Instant::now() + within;
-        timeout_at(deadline, work).await.unwrap_or_else(|_elapsed| Err(progress.timeout_error()))
+        timeout(within, work).await.unwrap_or_else(|_elapsed| Err(progress.timeout_error(node)))
     }
 
     /// Returns the addresses of a node.
     async fn resolve(&self, node: &NodeName, within: Duration) -> Result<Vec<SocketAddr>, DialError> {
         let host = node.host();
         let Some(port) = self.port else {
-            let epmd = EpmdClient { host: host.to_owned(), port: self.epmd_port };
-            let found = epmd.lookup(alive(node), within).await?;
+            let found = self.epmd(node).lookup(alive(node), within).await?;
             return Ok(vec![SocketAddr::new(found.address, found.port)]);
         };
         let found = lookup_host((host, port)).await;
@@ -175,34 +142,35 @@ impl Dialer {
 
     async fn connect(
         &self,
+        node: &NodeName,
         at: SocketAddr,
         hello: Hello<'_>,
-        progress: &Progress<'_>,
+        progress: &Progress,
     ) -> Result<DialedNode, DialError> {
-        let Target { host, name } = progress.target;
-        let stream = open(at, progress).await?;
-        let Some(tls) = &self.tls else {
-            progress.at(Stage::Handshake, at);
-            let mut stream = stream;
-            let peer = initiate(&mut stream, Length::Two, hello, name).await;
-            let peer = peer.map_err(|source| DialError::Handshake { at, source })?;
-            return Ok(DialedNode { peer, stream: Box::new(stream) });
+        let tcp = open(at, progress).await?;
+        let (mut stream, length): (Box<dyn Stream>, _) = match &self.tls {
+            None => (Box::new(tcp), Length::Two),
+            Some(tls) => {
+                progress.at(Stage::Tls, at);
+                let connected = tls::connect(tls, tcp, node.host()).await;
+                let stream = connected.map_err(|source| DialError::Tls { at, source: Box::new(source) })?;
+                (Box::new(stream), Length::Four)
+            }
         };
-        progress.at(Stage::Tls, at);
-        let connected = tls::connect(tls, stream, host).await;
-        let mut stream = connected.map_err(|source| DialError::Tls { at, source: Box::new(source) })?;
+
         progress.at(Stage::Handshake, at);
-        match initiate(&mut stream, Length::Four, hello, name).await {
-            Ok(peer) => Ok(DialedNode { peer, stream: Box::new(stream) }),
-            Err(source) => Err(match &source {
-                // With TLS 1.3, a node refuses the certificate only after the TLS handshake.
-                HandshakeError::Io(error) => match tls.explain(error) {
-                    Some(source) => DialError::Tls { at, source: Box::new(source) },
-                    None => DialError::Handshake { at, source },
-                },
-                _ => DialError::Handshake { at, source },
-            }),
+        let source = match initiate(&mut stream, length, hello, node.as_str()).await {
+            Ok(creation) => return Ok(DialedNode { creation, stream }),
+            Err(source) => source,
+        };
+
+        // With TLS 1.3, a rejected client certificate only shows up after the TLS handshake, as a failed read.
+        if let (Some(tls), HandshakeError::Io(error)) = (&self.tls, &source)
+            && let Some(source) = tls.explain(error)
+        {
+            return Err(DialError::Tls { at, source: Box::new(source) });
         }
+        Err(DialError::Handshake { at, source })
     }
 }
 
@@ -218,19 +186,19 @@ impl fmt::Display for Stage {
     }
 }
 
-impl Progress<'_> {
+impl Progress {
     fn at(&self, stage: Stage, address: SocketAddr) {
-        self.stage.set((stage, Some(address)));
+        self.0.set((stage, Some(address)));
     }
 
-    fn timeout_error(&self) -> DialError {
-        let (stage, address) = self.stage.get();
-        let at = address.map_or_else(|| self.target.host.to_owned(), |address| address.to_string());
+    fn timeout_error(&self, node: &NodeName) -> DialError {
+        let (stage, address) = self.0.get();
+        let at = address.map_or_else(|| node.host().to_owned(), |address| address.to_string());
         DialError::Timeout { at, stage }
     }
 }
 
-async fn open(at: SocketAddr, progress: &Progress<'_>) -> Result<TcpStream, DialError> {
+async fn open(at: SocketAddr, progress: &Progress) -> Result<TcpStream, DialError> {
     progress.at(Stage::Connect, at);
     let stream = TcpStream::connect(at).await.map_err(|source| DialError::Refused { at, source })?;
     stream.set_nodelay(true).map_err(|source| DialError::Refused { at, source })?;
@@ -247,6 +215,3 @@ pub(crate) fn alive(node: &NodeName) -> &str {
 pub(crate) fn is_long(host: &str) -> bool {
     host.contains(['.', ':'])
 }
-
-/// Address at which nodes of this machine answer, unless they are bound to another one.
-pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);

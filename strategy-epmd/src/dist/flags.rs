@@ -29,8 +29,6 @@ impl Flags {
     const UNLINK_ID: Self = Self(1 << 25);
     /// All capabilities that are mandatory in OTP 25.
     const MANDATORY_25_DIGEST: Self = Self(1 << 26);
-    /// The other node shall assign a name.
-    pub(crate) const NAME_ME: Self = Self(1 << 33);
     const V4_NC: Self = Self(1 << 34);
 
     /// Capabilities of this node: all that OTP 25 to 28 require, and monitors. Fragments, the atom cache,
@@ -54,10 +52,6 @@ impl Flags {
             | Self::MANDATORY_25_DIGEST.0
             | Self::V4_NC.0,
     );
-
-    pub(crate) const fn with(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
 
     pub(crate) const fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::{
     flags::Flags,
-    handshake_message::{HandshakeMessageError, MESSAGE_BYTES_MAX, Message, Status, is_equal, proof},
+    handshake_message::{self, Challenge, HandshakeMessageError, MESSAGE_BYTES_MAX, Status, is_equal, proof},
 };
 
 /// Beginning of a TLS alert: its type and the first byte of the version. A TLS node answers with it. As a
@@ -31,7 +31,7 @@ pub(crate) enum Length {
 /// Identity of this node in a handshake.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Hello<'a> {
-    pub(crate) name: Name<'a>,
+    pub(crate) name: &'a str,
     pub(crate) cookie: &'a [u8],
 }
 
@@ -39,26 +39,6 @@ pub(crate) struct Hello<'a> {
 struct Messages<'a, S> {
     stream: &'a mut S,
     length: Length,
-}
-
-/// Name of this node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Name<'a> {
-    /// Full name, with the creation from epmd.
-    Static { name: &'a str, creation: u32 },
-    /// The other node chooses a name with this host.
-    Dynamic { host: &'a str },
-}
-
-/// Other node after a successful handshake.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Peer {
-    pub(crate) name: String,
-    pub(crate) creation: u32,
-    pub(crate) flags: Flags,
-    /// Name of this node on the connection.
-    pub(crate) own_name: String,
-    pub(crate) own_creation: u32,
 }
 
 /// Reason why the handshake failed. The stream is no longer usable.
@@ -90,8 +70,6 @@ pub(crate) enum HandshakeError {
     /// The response is a TLS alert.
     #[error("the node requires TLS")]
     TlsRequired,
-    #[error("unexpected handshake message")]
-    Unexpected,
     /// The connection ended before the cookies were compared.
     #[error("the node closed the connection during the handshake; it may require TLS")]
     Closed,
@@ -99,8 +77,7 @@ pub(crate) enum HandshakeError {
     Io(io::Error),
 }
 
-/// Performs the handshake as the connecting node. `expected` is the required name of the other node, or
-/// `None` for any.
+/// Performs the handshake with the node named `expected`, and returns that node's creation.
 ///
 /// # Errors
 /// [`HandshakeError`].
@@ -108,55 +85,43 @@ pub(crate) async fn initiate<S>(
     stream: &mut S,
     length: Length,
     hello: Hello<'_>,
-    expected: Option<&str>,
-) -> Result<Peer, HandshakeError>
+    expected: &str,
+) -> Result<u32, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut messages = Messages { stream, length };
-    let (name, creation, flags) = match hello.name {
-        Name::Static { name, creation } => (name, creation, Flags::OURS),
-        Name::Dynamic { host } => (host, 0, Flags::OURS.with(Flags::NAME_ME)),
-    };
-    messages.send(&Message::Name { flags, creation, name: name.to_owned() }).await?;
-    let (own_name, own_creation) = match Message::decode(&messages.receive().await?)? {
-        Message::Status(Status::Named { name, creation }) => (name, creation),
-        Message::Status(Status::Ok | Status::OkSimultaneous) => (name.to_owned(), creation),
-        Message::Status(Status::Alive) => {
-            // This node owns the name, so an older connection of this name is dead.
-            messages.send(&Message::Status(Status::IsDead(true))).await?;
-            (name.to_owned(), creation)
-        }
-        Message::Status(Status::Nok) => return Err(HandshakeError::Nok),
-        Message::Status(Status::NotAllowed) => return Err(HandshakeError::NotAllowed),
-        _ => return Err(HandshakeError::Unexpected),
-    };
-    let challenge = Message::decode_challenge(&messages.receive().await?)?;
-    let Message::Challenge { flags, challenge, creation, name } = challenge else {
-        return Err(HandshakeError::Unexpected);
-    };
-    if expected.is_some_and(|expected| expected != name) {
+    match messages.introduce(hello.name).await? {
+        Status::Ok => {}
+        // Nobody else uses our name, so the connection that the node still has under it must be dead.
+        Status::Alive => messages.send(handshake_message::REPLACE_OLD_CONNECTION).await?,
+        Status::Nok => return Err(HandshakeError::Nok),
+        Status::NotAllowed => return Err(HandshakeError::NotAllowed),
+    }
+
+    // Check who answered before we send anything that is derived from the cookie.
+    let Challenge { flags, challenge, creation, name } = Challenge::decode(&messages.receive().await?)?;
+    if name != expected {
         return Err(HandshakeError::OtherNode { found: name });
     }
-    check_flags(flags)?;
-    let challenge_sent = random()?;
-    messages
-        .send(&Message::Reply { challenge: challenge_sent, digest: proof(hello.cookie, challenge) })
-        .await?;
-    let ack = match messages.receive().await {
-        Err(HandshakeError::Closed) => return Err(HandshakeError::CookieRejected),
-        other => Message::decode(&other?)?,
-    };
-    match ack {
-        Message::Ack { digest } if is_equal(&digest, &proof(hello.cookie, challenge_sent)) => {
-            Ok(Peer { name, creation, flags, own_name, own_creation })
-        }
-        Message::Ack { .. } => Err(HandshakeError::PeerCookieMismatch),
-        _ => Err(HandshakeError::Unexpected),
+    if !flags.has(Flags::HANDSHAKE_23) {
+        return Err(HandshakeError::Flags(flags));
     }
+
+    let our_challenge = random()?;
+    messages.send(&handshake_message::encode_reply(our_challenge, &proof(hello.cookie, challenge))).await?;
+    let ack = match messages.receive().await {
+        // The protocol has no message for a wrong cookie. The node just hangs up.
+        Err(HandshakeError::Closed) => return Err(HandshakeError::CookieRejected),
+        other => handshake_message::decode_ack(&other?)?,
+    };
+    if !is_equal(&ack, &proof(hello.cookie, our_challenge)) {
+        return Err(HandshakeError::PeerCookieMismatch);
+    }
+    Ok(creation)
 }
 
-/// Requests the capabilities of a node. Ends the handshake at the challenge, before any cookie is used.
+/// Asks a node for its capabilities. This stops at the challenge, so it needs no cookie.
 ///
 /// # Errors
 /// [`HandshakeError`].
@@ -165,22 +130,12 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut messages = Messages { stream, length: Length::Two };
-    let (creation, name) = (UNREGISTERED_CREATION, name.to_owned());
-    messages.send(&Message::Name { flags: Flags::OURS, creation, name }).await?;
-    match Message::decode(&messages.receive().await?)? {
-        Message::Status(Status::Ok | Status::OkSimultaneous) => {}
-        // The node still has the connection of an earlier request.
-        Message::Status(Status::Nok | Status::Alive) => return Err(HandshakeError::Nok),
-        _ => return Err(HandshakeError::Unexpected),
+    match messages.introduce(name).await? {
+        Status::Ok => Ok(Challenge::decode(&messages.receive().await?)?.flags),
+        // The node hasn't yet cleaned up after an earlier request.
+        Status::Nok | Status::Alive => Err(HandshakeError::Nok),
+        Status::NotAllowed => Err(HandshakeError::NotAllowed),
     }
-    match Message::decode_challenge(&messages.receive().await?)? {
-        Message::Challenge { flags, .. } => Ok(flags),
-        _ => Err(HandshakeError::Unexpected),
-    }
-}
-
-fn check_flags(flags: Flags) -> Result<(), HandshakeError> {
-    if flags.has(Flags::HANDSHAKE_23) { Ok(()) } else { Err(HandshakeError::Flags(flags)) }
 }
 
 fn random() -> Result<u32, HandshakeError> {
@@ -188,13 +143,18 @@ fn random() -> Result<u32, HandshakeError> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Messages<'_, S> {
-    /// Each message is one write, because a second one would wait for the acknowledgement of the first.
-    async fn send(&mut self, message: &Message) -> Result<(), HandshakeError> {
-        let message = message.encode();
+    /// Sends our name, and returns the node's answer.
+    async fn introduce(&mut self, name: &str) -> Result<Status, HandshakeError> {
+        self.send(&handshake_message::encode_name(Flags::OURS, UNREGISTERED_CREATION, name)).await?;
+        Ok(Status::decode(&self.receive().await?)?)
+    }
+
+    /// Sends the length and the message in one write, because a second write would wait for the first one's ACK.
+    async fn send(&mut self, message: &[u8]) -> Result<(), HandshakeError> {
         let length = u16::try_from(message.len()).map_err(|_error| HandshakeError::TooLong(message.len()))?;
         let frame = match self.length {
-            Length::Two => [&length.to_be_bytes()[..], &message].concat(),
-            Length::Four => [&u32::from(length).to_be_bytes()[..], &message].concat(),
+            Length::Two => [&length.to_be_bytes()[..], message].concat(),
+            Length::Four => [&u32::from(length).to_be_bytes()[..], message].concat(),
         };
         self.stream.write_all(&frame).await.map_err(io_error)?;
         self.stream.flush().await.map_err(io_error)
@@ -203,13 +163,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Messages<'_, S> {
     async fn receive(&mut self) -> Result<Vec<u8>, HandshakeError> {
         let length = match self.length {
             Length::Two => {
-                let length = self.array().await?;
-                if length == TLS_ALERT {
+                let length = self.stream.read_u16().await.map_err(io_error)?;
+                if length.to_be_bytes() == TLS_ALERT {
                     return Err(HandshakeError::TlsRequired);
                 }
-                usize::from(u16::from_be_bytes(length))
+                usize::from(length)
             }
-            Length::Four => usize::try_from(u32::from_be_bytes(self.array().await?)).unwrap_or(usize::MAX),
+            Length::Four => self.stream.read_u32().await.map_err(io_error)?.try_into().unwrap_or(usize::MAX),
         };
         if length > MESSAGE_BYTES_MAX {
             return Err(HandshakeError::TooLong(length));
@@ -217,12 +177,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Messages<'_, S> {
         let mut message = vec![0; length];
         self.stream.read_exact(&mut message).await.map_err(io_error)?;
         Ok(message)
-    }
-
-    async fn array<const N: usize>(&mut self) -> Result<[u8; N], HandshakeError> {
-        let mut array = [0; N];
-        self.stream.read_exact(&mut array).await.map_err(io_error)?;
-        Ok(array)
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //!  connecting node                    accepting node
 //!    N flags creation name  --------->
-//!                           <---------  s status           ok | ok_simultaneous | nok | not_allowed | alive | named:…
+//!                           <---------  s status           ok | ok_simultaneous | nok | not_allowed | alive
 //!    s true | false         --------->                     only after alive
 //!                           <---------  N flags challenge creation name
 //!    r challenge digest     --------->
@@ -26,36 +26,29 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 2_048;
 /// MD5 hash of the cookie and a challenge.
 pub(crate) type Proof = [u8; 16];
 
-/// Handshake message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Message {
-    Name { flags: Flags, creation: u32, name: String },
-    Status(Status),
-    Challenge { flags: Flags, challenge: u32, creation: u32, name: String },
-    Reply { challenge: u32, digest: Proof },
-    Ack { digest: Proof },
+/// Our answer to [`Status::Alive`].
+pub(crate) const REPLACE_OLD_CONNECTION: &[u8] = b"strue";
+
+/// The accepting node's answer to our name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The handshake continues. This includes `ok_simultaneous`.
+    Ok,
+    /// The node is already setting up a connection under our name, or has that name itself.
+    Nok,
+    /// The node doesn't allow us to connect.
+    NotAllowed,
+    /// The node already has a connection under our name, and asks whether to replace it.
+    Alive,
 }
 
-/// Response of the accepting node to the name of the connecting node.
+/// The accepting node's description of itself, with the number that we must hash together with the cookie.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Status {
-    Ok,
-    /// Like `Ok`. The accepting node cancels its own connection attempt to this node.
-    OkSimultaneous,
-    /// The accepting node uses its own connection attempt to this node, or has the same name.
-    Nok,
-    /// The accepting node refuses this node.
-    NotAllowed,
-    /// The accepting node already has a connection with this name. The connecting node answers whether it is
-    /// dead.
-    Alive,
-    /// The accepting node assigned a name.
-    Named {
-        name: String,
-        creation: u32,
-    },
-    /// Response to `Alive`.
-    IsDead(bool),
+pub(crate) struct Challenge {
+    pub(crate) flags: Flags,
+    pub(crate) challenge: u32,
+    pub(crate) creation: u32,
+    pub(crate) name: String,
 }
 
 /// Error of a handshake message.
@@ -93,101 +86,31 @@ pub(crate) fn is_equal(a: &Proof, b: &Proof) -> bool {
     a.iter().zip(b).fold(0, |differing, (a, b)| differing | (a ^ b)) == 0
 }
 
-impl Message {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        match self {
-            Self::Name { flags, creation, name } => {
-                bytes.push(b'N');
-                bytes.extend_from_slice(&flags.0.to_be_bytes());
-                bytes.extend_from_slice(&creation.to_be_bytes());
-                put_name(&mut bytes, name);
-            }
-            Self::Status(status) => {
-                bytes.push(b's');
-                status.encode(&mut bytes);
-            }
-            Self::Challenge { flags, challenge, creation, name } => {
-                bytes.push(b'N');
-                bytes.extend_from_slice(&flags.0.to_be_bytes());
-                bytes.extend_from_slice(&challenge.to_be_bytes());
-                bytes.extend_from_slice(&creation.to_be_bytes());
-                put_name(&mut bytes, name);
-            }
-            Self::Reply { challenge, digest } => {
-                bytes.push(b'r');
-                bytes.extend_from_slice(&challenge.to_be_bytes());
-                bytes.extend_from_slice(digest);
-            }
-            Self::Ack { digest } => {
-                bytes.push(b'a');
-                bytes.extend_from_slice(digest);
-            }
-        }
-        bytes
-    }
-
-    /// Decodes the challenge. It begins with the same byte as the first message.
-    pub(crate) fn decode_challenge(bytes: &[u8]) -> Result<Self, HandshakeMessageError> {
-        let mut bytes = ByteReader::new(bytes);
-        match bytes.u8()? {
-            b'N' => {}
-            b'n' => return Err(HandshakeMessageError::TooOld),
-            other => return Err(HandshakeMessageError::Unknown(other)),
-        }
-        let flags = Flags(bytes.u64()?);
-        let (challenge, creation) = (bytes.u32()?, bytes.u32()?);
-        Ok(Self::Challenge { flags, challenge, creation, name: take_name(&mut bytes)? })
-    }
-
-    /// Decodes any other message.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HandshakeMessageError> {
-        let mut bytes = ByteReader::new(bytes);
-        match bytes.u8()? {
-            b's' => Status::decode(bytes.rest()).map(Self::Status),
-            b'r' => Ok(Self::Reply { challenge: bytes.u32()?, digest: bytes.array()? }),
-            b'a' => Ok(Self::Ack { digest: bytes.array()? }),
-            other => Err(HandshakeMessageError::Unknown(other)),
-        }
-    }
+/// Encodes the first message.
+pub(crate) fn encode_name(flags: Flags, creation: u32, name: &str) -> Vec<u8> {
+    // A name has at most 255 characters of four bytes, so its length fits.
+    let length = u16::try_from(name.len()).unwrap_or(u16::MAX);
+    [&b"N"[..], &flags.0.to_be_bytes(), &creation.to_be_bytes(), &length.to_be_bytes(), name.as_bytes()]
+        .concat()
 }
 
-const NAMED: &[u8] = b"named:";
+/// Encodes our own challenge, with the answer to the node's challenge.
+pub(crate) fn encode_reply(challenge: u32, proof: &Proof) -> Vec<u8> {
+    [&b"r"[..], &challenge.to_be_bytes(), proof].concat()
+}
+
+/// Decodes the last message: the node's answer to our challenge.
+pub(crate) fn decode_ack(message: &[u8]) -> Result<Proof, HandshakeMessageError> {
+    Ok(body(b'a', message)?.array()?)
+}
 
 impl Status {
-    fn encode(&self, bytes: &mut Vec<u8>) {
-        let word = match self {
-            Self::Ok => "ok",
-            Self::OkSimultaneous => "ok_simultaneous",
-            Self::Nok => "nok",
-            Self::NotAllowed => "not_allowed",
-            Self::Alive => "alive",
-            Self::IsDead(true) => "true",
-            Self::IsDead(false) => "false",
-            Self::Named { name, creation } => {
-                bytes.extend_from_slice(NAMED);
-                put_name(bytes, name);
-                bytes.extend_from_slice(&creation.to_be_bytes());
-                return;
-            }
-        };
-        bytes.extend_from_slice(word.as_bytes());
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, HandshakeMessageError> {
-        if let Some(named) = bytes.strip_prefix(NAMED) {
-            let mut named = ByteReader::new(named);
-            let name = take_name(&mut named)?;
-            return Ok(Self::Named { name, creation: named.u32()? });
-        }
-        match bytes {
-            b"ok" => Ok(Self::Ok),
-            b"ok_simultaneous" => Ok(Self::OkSimultaneous),
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, HandshakeMessageError> {
+        match body(b's', message)?.rest() {
+            b"ok" | b"ok_simultaneous" => Ok(Self::Ok),
             b"nok" => Ok(Self::Nok),
             b"not_allowed" => Ok(Self::NotAllowed),
             b"alive" => Ok(Self::Alive),
-            b"true" => Ok(Self::IsDead(true)),
-            b"false" => Ok(Self::IsDead(false)),
             other => {
                 let shown = other.get(..64).unwrap_or(other);
                 Err(HandshakeMessageError::UnknownStatus(String::from_utf8_lossy(shown).into_owned()))
@@ -196,10 +119,30 @@ impl Status {
     }
 }
 
-fn put_name(bytes: &mut Vec<u8>, name: &str) {
-    // Names have at most 255 characters of four bytes.
-    bytes.extend_from_slice(&u16::try_from(name.len()).unwrap_or(u16::MAX).to_be_bytes());
-    bytes.extend_from_slice(name.as_bytes());
+impl Challenge {
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, HandshakeMessageError> {
+        // Version 5 of the handshake used a lowercase tag.
+        if message.starts_with(b"n") {
+            return Err(HandshakeMessageError::TooOld);
+        }
+
+        let mut bytes = body(b'N', message)?;
+        Ok(Self {
+            flags: Flags(bytes.u64()?),
+            challenge: bytes.u32()?,
+            creation: bytes.u32()?,
+            name: take_name(&mut bytes)?,
+        })
+    }
+}
+
+/// Checks a message's tag, and returns what follows it.
+fn body(tag: u8, message: &[u8]) -> Result<ByteReader<'_>, HandshakeMessageError> {
+    let mut bytes = ByteReader::new(message);
+    match bytes.u8()? {
+        found if found == tag => Ok(bytes),
+        other => Err(HandshakeMessageError::Unknown(other)),
+    }
 }
 
 fn take_name(bytes: &mut ByteReader<'_>) -> Result<String, HandshakeMessageError> {

@@ -10,24 +10,18 @@ use super::{
 const NET_KERNEL: &str = "net_kernel";
 
 /// Returns the response to a message: a control message with an optional payload.
-pub(crate) fn respond(control: &Control, payload: Option<&Payload>) -> Option<(Term, Option<Term>)> {
+pub(crate) fn respond(control: Control, payload: Option<&Payload>) -> Option<(Term, Option<Term>)> {
     match control {
-        Control::SendNamed { to, .. } if to.is_atom(NET_KERNEL) => {
+        Control::SendNamed { to } if to.is_atom(NET_KERNEL) => {
             let (to, pong) = respond_to_is_auth(&payload?.decode().ok()?)?;
             Some((control::send(to), Some(pong)))
         }
-        // The caller monitors the process while it waits. No response is necessary.
+        // A ping monitors `net_kernel` while it waits, and would fail if we said that it doesn't exist.
         Control::Monitor { to, .. } if to.is_atom(NET_KERNEL) => None,
-        Control::Monitor { from, to, reference } => {
-            Some((control::monitor_exit(to.clone(), from.clone(), reference.clone()), None))
-        }
-        Control::Link { from, to } => Some((control::exit(to.clone(), from.clone()), None)),
-        Control::Unlink { id, from, to } => {
-            Some((control::unlink_ack(id.clone(), to.clone(), from.clone()), None))
-        }
-        Control::Spawn { request, from } => {
-            Some((control::spawn_refused(request.clone(), from.clone()), None))
-        }
+        Control::Monitor { from, to, reference } => Some((control::monitor_exit(to, from, reference), None)),
+        Control::Link { from, to } => Some((control::exit(to, from), None)),
+        Control::Unlink { id, from, to } => Some((control::unlink_ack(id, to, from), None)),
+        Control::Spawn { request, from } => Some((control::spawn_refused(request, from), None)),
         Control::SendNamed { .. } | Control::Send { .. } | Control::Other => None,
     }
 }

@@ -12,7 +12,7 @@ use super::{
     connection::{SendError, Writer},
     control,
     frame::Payload,
-    handshake::Peer,
+    handshake::UNREGISTERED_CREATION,
     term::{Pid, Reference, Term},
 };
 
@@ -63,8 +63,8 @@ impl Drop for PendingCall<'_> {
 }
 
 impl Rpc {
-    pub(crate) fn new(writer: Writer, peer: &Peer) -> Self {
-        let pid = Pid { node: peer.own_name.clone(), id: PROCESS_ID, serial: 0, creation: peer.own_creation };
+    pub(crate) fn new(writer: Writer, own_name: String) -> Self {
+        let pid = Pid { node: own_name, id: PROCESS_ID, serial: 0, creation: UNREGISTERED_CREATION };
         Self { writer, pid, next: Cell::new(1), calls: RefCell::default() }
     }
 
@@ -172,7 +172,7 @@ impl Rpc {
 /// Returns the reason in `{badrpc, Reason}`.
 fn bad_rpc(value: &Term) -> Option<String> {
     match value.as_tuple()? {
-        [word, reason] if word.is_atom("badrpc") => Some(reason.to_string()),
+        [word, reason] if word.is_atom("badrpc") => Some(reason.summary()),
         _ => None,
     }
 }

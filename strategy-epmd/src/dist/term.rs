@@ -9,7 +9,7 @@ mod encode;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 pub(crate) use self::decode::{TermError, decode};
 
@@ -28,7 +28,7 @@ const TEXT_CHARS_MAX: usize = 300;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Term {
     Atom(String),
-    Integer(i64),
+    Integer(i32),
     Tuple(Vec<Self>),
     /// Proper list.
     List(Vec<Self>),
@@ -36,7 +36,6 @@ pub(crate) enum Term {
     Improper(Vec<Self>, Box<Self>),
     /// List of bytes, which is a string in Erlang.
     Text(Vec<u8>),
-    Binary(Vec<u8>),
     Pid(Pid),
     Reference(Reference),
     /// Encoded term of another type.
@@ -100,7 +99,7 @@ impl Term {
         }
     }
 
-    pub(crate) fn as_integer(&self) -> Option<i64> {
+    pub(crate) fn as_integer(&self) -> Option<i32> {
         match self {
             Self::Integer(value) => Some(*value),
             _ => None,
@@ -121,69 +120,32 @@ impl Term {
             _ => None,
         }
     }
+
+    /// Formats the term for a message, and cuts it off if it is long.
+    pub(crate) fn summary(&self) -> String {
+        let text = self.to_string();
+        let ellipsis = if text.chars().count() > TEXT_CHARS_MAX { "…" } else { "" };
+        format!("{text:.TEXT_CHARS_MAX$}{ellipsis}")
+    }
 }
 
 impl fmt::Display for Term {
-    /// Formats the term like `~w`, shortened if it is long.
+    /// Formats the term roughly like `~w`. The decoder has already limited its depth.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = String::new();
-        self.write(&mut text, DEPTH_MAX);
-        match text.char_indices().nth(TEXT_CHARS_MAX) {
-            Some((end, _)) => write!(f, "{}…", text.get(..end).unwrap_or_default()),
-            None => f.write_str(&text),
-        }
-    }
-}
-
-impl Term {
-    fn write(&self, text: &mut String, depth: usize) {
-        if text.len() > TEXT_CHARS_MAX * 4 || depth == 0 {
-            text.push('…');
-            return;
-        }
-        let inner = |text: &mut String, elements: &[Self]| {
-            for (number, element) in elements.iter().enumerate() {
-                if number > 0 {
-                    text.push(',');
-                }
-                element.write(text, depth - 1);
-                if text.len() > TEXT_CHARS_MAX * 4 {
-                    return;
-                }
-            }
-        };
         match self {
-            Self::Atom(atom) => text.push_str(atom),
-            Self::Integer(value) => put(text, format_args!("{value}")),
-            Self::Tuple(elements) => {
-                text.push('{');
-                inner(text, elements);
-                text.push('}');
-            }
-            Self::List(elements) => {
-                text.push('[');
-                inner(text, elements);
-                text.push(']');
-            }
-            Self::Improper(elements, tail) => {
-                text.push('[');
-                inner(text, elements);
-                text.push('|');
-                tail.write(text, depth - 1);
-                text.push(']');
-            }
-            Self::Text(bytes) | Self::Binary(bytes) => {
-                let shown = bytes.get(..TEXT_CHARS_MAX).unwrap_or(bytes);
-                put(text, format_args!("{:?}", String::from_utf8_lossy(shown)));
-            }
-            Self::Pid(pid) => put(text, format_args!("<{}:{}.{}>", pid.node, pid.id, pid.serial)),
-            Self::Reference(_) => text.push_str("#Ref"),
-            Self::Other(_) => text.push_str("#Term"),
+            Self::Atom(atom) => f.write_str(atom),
+            Self::Integer(value) => write!(f, "{value}"),
+            Self::Tuple(elements) => write!(f, "{{{}}}", join(elements)),
+            Self::List(elements) => write!(f, "[{}]", join(elements)),
+            Self::Improper(elements, tail) => write!(f, "[{}|{tail}]", join(elements)),
+            Self::Text(bytes) => write!(f, "{:?}", String::from_utf8_lossy(bytes)),
+            Self::Pid(pid) => write!(f, "<{}:{}.{}>", pid.node, pid.id, pid.serial),
+            Self::Reference(_) => f.write_str("#Ref"),
+            Self::Other(_) => f.write_str("#Term"),
         }
     }
 }
 
-fn put(text: &mut String, piece: fmt::Arguments<'_>) {
-    // Writing to a string never fails.
-    text.write_fmt(piece).unwrap_or_default();
+fn join(elements: &[Term]) -> String {
+    elements.iter().map(Term::to_string).collect::<Vec<_>>().join(",")
 }

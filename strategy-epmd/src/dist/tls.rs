@@ -22,14 +22,8 @@ use std::{
     sync::Arc,
 };
 
-use cluster_sdk::{ConfigError, Reason, Secret, tls::LenientVerifier};
-use rustls::{
-    ClientConfig, SupportedProtocolVersion,
-    client::Resumption,
-    crypto::ring,
-    pki_types::ServerName,
-    version::{TLS12, TLS13},
-};
+use cluster_sdk::{ConfigError, Reason, tls::LenientVerifier};
+use rustls::{ClientConfig, client::Resumption, crypto::ring, pki_types::ServerName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de};
 use tokio::net::TcpStream;
@@ -74,12 +68,6 @@ pub(crate) struct TlsConfig {
     /// CAs can impersonate any other node.
     #[serde(default)]
     server_name_indication: ServerNameCheck,
-    /// Supported TLS versions. Default: both. A BEAM node up to OTP 25 supports only TLS 1.2, unless its
-    /// optfile contains `versions`.
-    #[serde(default = "all_versions")]
-    versions: Vec<Version>,
-    /// Not supported: keys must not be encrypted.
-    password: Option<Secret>,
 }
 
 /// Verification of the other node.
@@ -104,17 +92,6 @@ pub(crate) enum ServerNameCheck {
     Name(String),
     /// Any name.
     Any,
-}
-
-/// TLS version, with its name in BEAM nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(crate) enum Version {
-    /// TLS 1.2
-    #[serde(rename = "tlsv1.2")]
-    Tls12,
-    /// TLS 1.3
-    #[serde(rename = "tlsv1.3")]
-    Tls13,
 }
 
 /// Starts TLS on a connection that this node opened. `node_host` is the host part of the name of the other
@@ -151,21 +128,12 @@ impl TlsConfig {
         if self.keyfile.is_some() && self.certfile.is_none() {
             error("certfile", "is required with keyfile; set the file with the certificate");
         }
-        if self.versions.is_empty() {
-            error("versions", "is empty; write \"tlsv1.2\", \"tlsv1.3\" or both, or remove the option");
-        }
         if let ServerNameCheck::Name(name) = &self.server_name_indication
             && ServerName::try_from(name.as_str()).is_err()
         {
             error(
                 "server_name_indication",
                 "is neither a DNS name nor an IP address; write a name, or false to disable the check",
-            );
-        }
-        if self.password.is_some() {
-            error(
-                "password",
-                "is not supported; decrypt the key with 'openssl pkey -in KEYFILE -out PLAIN', and set the mode 0400",
             );
         }
         errors
@@ -230,7 +198,7 @@ impl TlsConfig {
     fn client(&self) -> Result<ClientConfig, TlsError> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&self.protocol_versions())
+            .with_safe_default_protocol_versions()
             .map_err(TlsError::Setup)?;
         let builder = match (self.verify, &self.server_name_indication) {
             (Verify::None, _) => builder
@@ -261,18 +229,6 @@ impl TlsConfig {
     fn authorities(&self) -> Result<files::Authorities, TlsError> {
         files::authorities(self.cacertfile.as_deref().ok_or(TlsError::NoCacertfile)?)
     }
-
-    fn protocol_versions(&self) -> Vec<&'static SupportedProtocolVersion> {
-        let supported = |version: &Version| match version {
-            Version::Tls12 => &TLS12,
-            Version::Tls13 => &TLS13,
-        };
-        self.versions.iter().map(supported).collect()
-    }
-}
-
-fn all_versions() -> Vec<Version> {
-    vec![Version::Tls12, Version::Tls13]
 }
 
 impl<'de> Deserialize<'de> for ServerNameCheck {

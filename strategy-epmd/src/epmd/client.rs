@@ -46,10 +46,6 @@ pub(crate) struct NodeAddress {
     pub(crate) port: u16,
     /// Kind of the node.
     pub(crate) kind: NodeKind,
-    /// Highest version of the distribution protocol that the node supports.
-    pub(crate) highest: u16,
-    /// Lowest version of the distribution protocol that the node supports.
-    pub(crate) lowest: u16,
 }
 
 /// Error of a request to epmd. The request changed nothing.
@@ -123,23 +119,14 @@ pub(crate) enum EpmdError {
     },
 }
 
-/// Response of epmd.
-#[derive(Debug)]
-pub(super) struct Response<T> {
-    /// Parsed response.
-    pub(super) value: T,
-    /// Address that sent the response.
-    pub(super) address: IpAddr,
-}
-
 /// Request, with the parser for its response.
-pub(super) struct Request<'a, T> {
+struct Request<'a, T> {
     /// Complete message.
-    pub(super) message: &'a [u8],
+    message: &'a [u8],
     /// Maximum size of the response in bytes.
-    pub(super) response_bytes_max: usize,
+    response_bytes_max: usize,
     /// Parses all bytes that have arrived. The second argument is true if there are no more.
-    pub(super) parse: fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>,
+    parse: fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>,
 }
 
 /// Returns the port in `ERL_EPMD_PORT`, as for BEAM nodes, or 4369.
@@ -175,31 +162,32 @@ impl EpmdClient {
 
     /// Looks up the port of a node. `alive` is its name without the host.
     pub(crate) async fn lookup(&self, alive: &str, within: Duration) -> Result<NodeAddress, EpmdError> {
-        let message = encode_port_request(alive).map_err(|what| self.bad_name(alive, what))?;
+        let message = encode_port_request(alive).map_err(|what| EpmdError::BadName {
+            alive: alive.to_owned(),
+            at: self.at(),
+            what,
+        })?;
         let request = Request {
             message: &message,
             response_bytes_max: RESPONSE_BYTES_MAX,
             parse: |bytes, _is_end| parse_port_response(bytes),
         };
-        let check = |answer: &PortResponse| match answer {
-            PortResponse::Registered(node) if node.alive == alive.as_bytes() => Ok(()),
-            PortResponse::Registered(_) => Err(self.malformed(EpmdMessageError::OtherName)),
-            PortResponse::NotRegistered => Err(self.not_registered(alive)),
-        };
-        let Response { value, address } = self.request(&request, within, check).await?;
-        match value {
-            PortResponse::Registered(node) => {
-                let (highest, lowest) = (node.highest, node.lowest);
-                Ok(NodeAddress { address, port: node.port, kind: node.kind, highest, lowest })
+        let accept = |response, address| match response {
+            PortResponse::Registered(node) if node.alive == alive.as_bytes() => {
+                Ok(NodeAddress { address, port: node.port, kind: node.kind })
             }
-            PortResponse::NotRegistered => Err(self.not_registered(alive)),
-        }
+            PortResponse::Registered(_) => Err(self.malformed(EpmdMessageError::OtherName)),
+            PortResponse::NotRegistered => {
+                Err(EpmdError::NotRegistered { alive: alive.to_owned(), at: self.at() })
+            }
+        };
+        self.request(&request, within, accept).await
     }
 
-    /// Lists the nodes of any kind.
-    #[cfg(test)]
-    pub(crate) async fn names(&self, within: Duration) -> Result<Vec<NodeEntry>, EpmdError> {
-        Ok(self.names_and_address(within).await?.0)
+    /// Lists the names of all registered nodes, without their host.
+    pub(crate) async fn alive_names(&self, within: Duration) -> Result<Vec<String>, EpmdError> {
+        let (entries, _address) = self.names_and_address(within).await?;
+        Ok(entries.into_iter().map(|entry| entry.alive).collect())
     }
 
     /// Lists the nodes of any kind. Also returns the address of epmd, so that further requests need no name
@@ -213,34 +201,36 @@ impl EpmdClient {
             response_bytes_max: NAMES_BYTES_MAX,
             parse: |bytes, is_end| if is_end { parse_names_response(bytes).map(Some) } else { Ok(None) },
         };
-        let Response { value, address } = self.request(&request, within, |_| Ok(())).await?;
-        Ok((value, address))
+        self.request(&request, within, |entries, address| Ok((entries, address))).await
     }
 
-    /// Sends a request to each address of the host until a response is accepted. The remaining time is
-    /// divided equally between the addresses. After several failures, the most specific error is returned, so
-    /// the result does not depend on the order of the addresses.
-    pub(super) async fn request<T>(
+    /// Tries the host's addresses in turn, until `accept` succeeds on a response and the address that sent it.
+    ///
+    /// If all of them fail, the most specific error wins, so the result doesn't depend on their order.
+    async fn request<T, U>(
         &self,
         request: &Request<'_, T>,
         within: Duration,
-        check: impl Fn(&T) -> Result<(), EpmdError>,
-    ) -> Result<Response<T>, EpmdError> {
+        accept: impl Fn(T, IpAddr) -> Result<U, EpmdError>,
+    ) -> Result<U, EpmdError> {
         let deadline = Instant::now() + within;
         let addresses = self.resolve(deadline).await?;
+
         let mut failure: Option<EpmdError> = None;
         for (index, address) in addresses.iter().enumerate() {
+            // Each address gets an equal share of the remaining time, so one that hangs can't use it all.
             let now = Instant::now();
             let left = u32::try_from(addresses.len() - index).unwrap_or(u32::MAX);
             let share = now + deadline.saturating_duration_since(now) / left.max(1);
+
             let response = timeout_at(share, self.request_at(*address, request)).await;
             let response = response.unwrap_or_else(|_elapsed| Err(EpmdError::Timeout { at: self.at() }));
-            match response.and_then(|response| check(&response.value).map(|()| response)) {
-                Ok(response) => return Ok(response),
-                Err(err) => {
-                    let more_specific = failure.filter(|earlier| earlier.specificity() >= err.specificity());
-                    failure = more_specific.or(Some(err));
-                }
+            let err = match response.and_then(|response| accept(response, address.ip())) {
+                Ok(accepted) => return Ok(accepted),
+                Err(err) => err,
+            };
+            if failure.as_ref().is_none_or(|earlier| earlier.specificity() < err.specificity()) {
+                failure = Some(err);
             }
         }
         Err(failure.unwrap_or_else(|| self.unresolvable(io::ErrorKind::NotFound.into())))
@@ -260,11 +250,7 @@ impl EpmdClient {
         Ok(addresses)
     }
 
-    async fn request_at<T>(
-        &self,
-        address: SocketAddr,
-        request: &Request<'_, T>,
-    ) -> Result<Response<T>, EpmdError> {
+    async fn request_at<T>(&self, address: SocketAddr, request: &Request<'_, T>) -> Result<T, EpmdError> {
         let down = |err: io::Error| EpmdError::Unreachable { at: self.at(), reason: reason(&err) };
         let mut stream = TcpStream::connect(address).await.map_err(down)?;
         let broken = |err: io::Error| EpmdError::Io { at: self.at(), reason: reason(&err) };
@@ -280,20 +266,12 @@ impl EpmdClient {
                 return Err(self.malformed(EpmdMessageError::TooLong(request.response_bytes_max)));
             }
             match (request.parse)(&bytes, is_end) {
-                Ok(Some(value)) => return Ok(Response { value, address: address.ip() }),
+                Ok(Some(response)) => return Ok(response),
                 Ok(None) if is_end => return Err(self.malformed(EpmdMessageError::Truncated)),
                 Ok(None) => {}
                 Err(what) => return Err(self.malformed(what)),
             }
         }
-    }
-
-    pub(super) fn bad_name(&self, alive: &str, what: EpmdMessageError) -> EpmdError {
-        EpmdError::BadName { alive: alive.to_owned(), at: self.at(), what }
-    }
-
-    fn not_registered(&self, alive: &str) -> EpmdError {
-        EpmdError::NotRegistered { alive: alive.to_owned(), at: self.at() }
     }
 
     fn malformed(&self, what: EpmdMessageError) -> EpmdError {

@@ -11,8 +11,6 @@
 //! Requests begin with their length, responses do not. So each parser receives all bytes that have arrived,
 //! and returns `None` if the response is incomplete. A name is the part before the `@`.
 
-use std::fmt;
-
 use crate::byte_reader::{ByteReader, Truncated};
 
 /// Maximum size of a name in bytes: 255 characters, as for every atom.
@@ -38,8 +36,6 @@ pub(crate) enum NodeKind {
     Visible,
     /// The node is not in `nodes()`: shells, and programs such as this one.
     Hidden,
-    /// Unknown kind.
-    Other(u8),
 }
 
 /// Response to `PORT_PLEASE2_REQ`.
@@ -58,10 +54,6 @@ pub(crate) struct Registered {
     pub(crate) port: u16,
     /// Kind of the node.
     pub(crate) kind: NodeKind,
-    /// Highest version of the distribution protocol that the node supports.
-    pub(crate) highest: u16,
-    /// Lowest version of the distribution protocol that the node supports.
-    pub(crate) lowest: u16,
     /// Name in the response, which must be the name of the request.
     pub(crate) alive: Vec<u8>,
 }
@@ -126,14 +118,13 @@ pub(crate) fn parse_port_response(bytes: &[u8]) -> Result<Option<PortResponse>, 
 /// Parses the part after the result in `PORT2_RESP`.
 fn registered(bytes: &mut ByteReader<'_>) -> Result<Registered, Truncated> {
     let port = bytes.u16()?;
-    let kind = bytes.u8()?.into();
-    let _protocol = bytes.u8()?;
-    let (highest, lowest) = (bytes.u16()?, bytes.u16()?);
+    let kind = if bytes.u8()? == b'H' { NodeKind::Hidden } else { NodeKind::Visible };
+    let _protocol_and_versions = bytes.take(5)?;
     let length = bytes.u16()?.into();
     let alive = bytes.take(length)?.to_vec();
     let length = bytes.u16()?.into();
     let _extra = bytes.take(length)?;
-    Ok(Registered { port, kind, highest, lowest, alive })
+    Ok(Registered { port, kind, alive })
 }
 
 /// Parses `NAMES_RESP`, which is complete when the connection has ended.
@@ -170,36 +161,10 @@ fn check_name(alive: &str) -> Result<(), EpmdMessageError> {
     }
 }
 
-/// Encodes the length of a short byte string. Longer ones have already been rejected.
-fn length(bytes: &[u8]) -> [u8; 2] {
-    u16::try_from(bytes.len()).unwrap_or(u16::MAX).to_be_bytes()
-}
-
 fn with_length(body: &[u8]) -> Vec<u8> {
-    let mut message = Vec::with_capacity(2 + body.len());
-    message.extend_from_slice(&length(body));
-    message.extend_from_slice(body);
-    message
-}
-
-impl From<u8> for NodeKind {
-    fn from(byte: u8) -> Self {
-        match byte {
-            b'M' => Self::Visible,
-            b'H' => Self::Hidden,
-            other => Self::Other(other),
-        }
-    }
-}
-
-impl fmt::Display for NodeKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Visible => f.write_str("visible"),
-            Self::Hidden => f.write_str("hidden"),
-            Self::Other(byte) => write!(f, "of unknown kind {byte}"),
-        }
-    }
+    // `check_name` has rejected anything that wouldn't fit.
+    let length = u16::try_from(body.len()).unwrap_or(u16::MAX);
+    [&length.to_be_bytes(), body].concat()
 }
 
 #[cfg(test)]

@@ -11,14 +11,15 @@ use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Node, Result, View, anyhow::Context as _,
     poll_delay, schemars::JsonSchema, serde::Deserialize,
 };
+use futures_util::{StreamExt as _, stream};
 use tokio::task::spawn_blocking;
 
 use super::{
-    hidden_nodes::{HiddenNodes, query_name},
+    hidden_nodes::query_name,
     hosts_file::{ErlangEnvironment, HostsFilePaths},
     ignored_timeout::IgnoredTimeout,
     local_epmd::interval_error,
-    node_lister::{self, NodeLister},
+    node_lister::NodeLister,
 };
 use crate::epmd::{EpmdClient, EpmdError, default_port};
 
@@ -38,7 +39,7 @@ const REASONS_MAX: usize = 4;
 pub struct ErlangHosts {
     interval: Duration,
     table: HostTable,
-    hidden_nodes: HiddenNodes,
+    lister: NodeLister,
 }
 
 /// Options of the `erlang_hosts` strategy, which finds the nodes that are registered at the epmd of each host
@@ -53,9 +54,6 @@ pub struct ErlangHostsConfig {
     /// Path of the file. Default: the first `.hosts.erlang` in the current directory, in `$HOME`, and in the
     /// directory of OTP, as in libcluster. If there is no file, the topology is degraded. Not in libcluster.
     pub file: Option<PathBuf>,
-    /// Directory of OTP, for example "/usr/lib/erlang", for the search of the file. Default: the environment
-    /// variable `ROOTDIR`, otherwise the directory of the `erl` program in `$PATH`. Not in libcluster.
-    pub otp_root: Option<PathBuf>,
     /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". Not in libcluster: see
     /// `timeout`.
     pub polling_interval: ConfigDuration,
@@ -81,13 +79,7 @@ type Responses = BTreeMap<String, Result<Vec<Node>, EpmdError>>;
 
 impl Default for ErlangHostsConfig {
     fn default() -> Self {
-        Self {
-            file: None,
-            otp_root: None,
-            polling_interval: ConfigDuration::from_secs(5),
-            epmd_port: None,
-            timeout: None,
-        }
+        Self { file: None, polling_interval: ConfigDuration::from_secs(5), epmd_port: None, timeout: None }
     }
 }
 
@@ -96,7 +88,7 @@ impl ErlangHostsConfig {
     fn paths(&self) -> HostsFilePaths {
         match &self.file {
             Some(file) => HostsFilePaths::only(file),
-            None => HostsFilePaths::of_otp(self.otp_root.as_deref(), &ErlangEnvironment::read()),
+            None => HostsFilePaths::of_otp(&ErlangEnvironment::read()),
         }
     }
 }
@@ -109,7 +101,7 @@ impl Discover for ErlangHosts {
         Ok(Self {
             interval: Self::interval(config),
             table: HostTable::default(),
-            hidden_nodes: HiddenNodes::default(),
+            lister: NodeLister::default(),
         })
     }
 
@@ -118,19 +110,16 @@ impl Discover for ErlangHosts {
     }
 
     fn validate(config: &ErlangHostsConfig, _: &LocalNode) -> Vec<ConfigError> {
-        let mut errors: Vec<_> = interval_error(config.polling_interval).into_iter().collect();
-        if config.file.is_some() && config.otp_root.is_some() {
-            let message = "has no effect together with file; remove one of them";
-            errors.push(ConfigError::new("otp_root", message));
-        }
-        errors
+        interval_error(config.polling_interval).into_iter().collect()
     }
 
     async fn discover(&mut self, config: &ErlangHostsConfig, ctx: &Context) -> Result<View> {
         let hosts = read(config).await?;
         let port = config.epmd_port.map_or_else(default_port, NonZeroU16::get);
-        let lister = NodeLister { query_name: query_name(ctx), hidden_nodes: self.hidden_nodes.clone() };
-        let (view, errors) = self.table.handle_responses(query_hosts(hosts, port, &lister).await);
+        self.lister.query_name = query_name(ctx);
+        let responses = query_hosts(hosts, port, &self.lister).await;
+
+        let (view, errors) = self.table.handle_responses(responses);
         if let Some(errors) = errors {
             ctx.degraded(errors);
         }
@@ -152,15 +141,12 @@ async fn read(config: &ErlangHostsConfig) -> Result<Vec<String>> {
 
 /// Queries the epmd of each host.
 async fn query_hosts(hosts: Vec<String>, port: u16, lister: &NodeLister) -> Responses {
-    let queries = hosts.into_iter().map(|host| {
-        let lister = lister.clone();
-        async move {
-            let epmd = EpmdClient { host: host.clone(), port };
-            let answer = lister.members(&epmd, &host, HOST_TIMEOUT).await;
-            (host, answer)
-        }
+    let queries = hosts.into_iter().map(async |host| {
+        let epmd = EpmdClient { host: host.clone(), port };
+        let answer = lister.members(&epmd, &host, HOST_TIMEOUT).await;
+        (host, answer)
     });
-    node_lister::run_concurrently(CONCURRENT_HOSTS_MAX, queries).await.into_iter().collect()
+    stream::iter(queries).buffer_unordered(CONCURRENT_HOSTS_MAX).collect().await
 }
 
 impl HostTable {

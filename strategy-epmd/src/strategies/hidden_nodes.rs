@@ -15,12 +15,7 @@
 //! would create a new atom each time, and the response would lack PUBLISHED. Each node is queried once, as
 //! long as its address stays the same.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use cluster_sdk::Context;
 use tokio::{net::TcpStream, time::timeout};
@@ -35,9 +30,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum size of the name of this node in bytes. The limit of Erlang is 255 characters.
 const NAME_BYTES_MAX: usize = 200;
 
-/// Known results. Clones share them.
-#[derive(Debug, Clone, Default)]
-pub(super) struct HiddenNodes(Arc<Mutex<BTreeMap<NodeKey, bool>>>);
+/// Remembers which nodes are hidden, so that each one is asked only once.
+#[derive(Debug, Default)]
+pub(super) struct HiddenNodes(RefCell<BTreeMap<NodeKey, bool>>);
 
 /// Address and name of a node.
 type NodeKey = (SocketAddr, String);
@@ -58,24 +53,20 @@ impl HiddenNodes {
     /// missing.
     pub(super) async fn is_hidden(&self, at: SocketAddr, alive: &str, query_name: &str) -> bool {
         let key = (at, alive.to_owned());
-        if let Some(known) = self.lock().get(&key) {
+        if let Some(known) = self.0.borrow().get(&key) {
             return *known;
         }
         let answer = timeout(ANSWER_TIMEOUT, query(at, query_name)).await.unwrap_or(QueryResult::Unavailable);
         let is_hidden = answer == QueryResult::Hidden;
         if answer != QueryResult::Unavailable {
-            self.lock().insert(key, is_hidden);
+            self.0.borrow_mut().insert(key, is_hidden);
         }
         is_hidden
     }
 
     /// Removes the results of nodes that no longer exist.
     pub(super) fn retain(&self, exists: impl Fn(&SocketAddr, &str) -> bool) {
-        self.lock().retain(|(at, alive), _| exists(at, alive));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeKey, bool>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.borrow_mut().retain(|(at, alive), _| exists(at, alive));
     }
 }
 
@@ -84,12 +75,8 @@ impl HiddenNodes {
 pub(super) fn query_name(ctx: &Context) -> String {
     let local = ctx.local();
     let name = local.name.as_ref().map(|name| format!("listing-{}-{name}", ctx.topology()));
-    name.filter(|name| name.len() <= NAME_BYTES_MAX).unwrap_or_else(|| default_query_name("strategy"))
-}
-
-/// Returns the name for queries if the local node has no name.
-pub(super) fn default_query_name(kind: &str) -> String {
-    format!("listing-{kind}@127.0.0.1")
+    name.filter(|name| name.len() <= NAME_BYTES_MAX)
+        .unwrap_or_else(|| "listing-strategy@127.0.0.1".to_owned())
 }
 
 async fn query(at: SocketAddr, query_name: &str) -> QueryResult {

@@ -13,9 +13,7 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io::{self, Read as _},
-    iter::Peekable,
     path::{Path, PathBuf},
-    str::Chars,
 };
 
 use cluster_sdk::Reason;
@@ -33,8 +31,6 @@ const HOSTS_MAX: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HostsFilePaths {
     files: Vec<PathBuf>,
-    /// Whether the directory of OTP is missing, because it was not found.
-    lacks_otp_root: bool,
 }
 
 /// Environment of this process, for the search of the file.
@@ -54,8 +50,6 @@ pub(super) enum HostsFileError {
     Missing {
         /// Paths that were tried.
         tried: String,
-        /// Whether the directory of OTP was not found.
-        lacks_otp_root: bool,
     },
     /// The file cannot be read.
     #[error("cannot read {}: {err}", file.display())]
@@ -72,8 +66,8 @@ pub(super) enum HostsFileError {
         file: PathBuf,
         /// Number of the line, starting at 1.
         line: usize,
-        /// Error in this line, with a suggested fix.
-        reason: Reason,
+        /// What is wrong with the line.
+        reason: String,
     },
     /// The file contains no hosts. It may be incomplete.
     #[error("{} contains no hosts", file.display())]
@@ -88,16 +82,12 @@ impl HostsFileError {
     pub(super) fn reason(&self) -> Reason {
         let reason = Reason::from(self.to_string());
         match self {
-            Self::Missing { lacks_otp_root: false, .. } => {
+            Self::Missing { .. } => {
                 reason.with_help("create the file, with a line 'host.name'. for each host")
             }
-            Self::Missing { lacks_otp_root: true, .. } => reason.with_help(
-                "create the file, with a line 'host.name'. for each host, or set otp_root to the directory of OTP",
-            ),
-            Self::Syntax { reason: cause, .. } => match cause.help() {
-                Some(help) => reason.with_help(help),
-                None => reason,
-            },
+            Self::Syntax { .. } => {
+                reason.with_help("write each host in single quotes and end it with a dot: 'host.name'.")
+            }
             Self::Unreadable { .. } | Self::Empty { .. } => reason,
         }
     }
@@ -107,13 +97,7 @@ impl HostsFileError {
 #[derive(Debug, PartialEq, Eq)]
 struct SyntaxError {
     line: usize,
-    reason: Reason,
-}
-
-/// Scanner for atoms.
-struct Scanner<'a> {
-    rest: Peekable<Chars<'a>>,
-    line: usize,
+    reason: String,
 }
 
 impl ErlangEnvironment {
@@ -144,19 +128,14 @@ impl ErlangEnvironment {
 impl HostsFilePaths {
     /// Uses only this file.
     pub(super) fn only(file: &Path) -> Self {
-        Self { files: vec![file.to_owned()], lacks_otp_root: false }
+        Self { files: vec![file.to_owned()] }
     }
 
     /// Uses the search path of OTP: the current directory, the home directory, and the directory of OTP.
-    pub(super) fn of_otp(otp_root: Option<&Path>, environment: &ErlangEnvironment) -> Self {
+    pub(super) fn of_otp(environment: &ErlangEnvironment) -> Self {
         let home = environment.home.as_ref().filter(|home| !home.is_empty());
-        let root = otp_root.map(Path::to_owned).or_else(|| environment.otp_root());
-        let lacks_otp_root = root.is_none();
-        let directorys = [environment.directory.clone(), home.map(PathBuf::from), root];
-        Self {
-            files: directorys.into_iter().flatten().map(|directory| directory.join(NAME)).collect(),
-            lacks_otp_root,
-        }
+        let directories = [environment.directory.clone(), home.map(PathBuf::from), environment.otp_root()];
+        Self { files: directories.into_iter().flatten().map(|directory| directory.join(NAME)).collect() }
     }
 
     /// Reads the first file that exists. Returns its hosts in order and without duplicates. Blocks.
@@ -179,7 +158,7 @@ impl HostsFilePaths {
             };
         }
         let tried: Vec<_> = self.files.iter().map(|file| file.display().to_string()).collect();
-        Err(HostsFileError::Missing { tried: tried.join(", "), lacks_otp_root: self.lacks_otp_root })
+        Err(HostsFileError::Missing { tried: tried.join(", ") })
     }
 }
 
@@ -197,132 +176,46 @@ fn read(file: &Path) -> io::Result<String> {
 }
 
 fn parse(text: &str) -> Result<Vec<String>, SyntaxError> {
-    let mut scanner = Scanner { rest: text.chars().peekable(), line: 1 };
     let mut hosts = Vec::new();
-    while let Some((line, host)) = scanner.host()? {
-        if let Some(what) = host_error(&host) {
-            return Err(SyntaxError { line, reason: what.into() });
-        }
-        if !hosts.contains(&host) {
-            if hosts.len() == HOSTS_MAX {
-                return Err(SyntaxError { line, reason: format!("more than {HOSTS_MAX} hosts").into() });
+    for (line, content) in (1..).zip(text.lines()) {
+        let mut rest = content.trim();
+        // A line can hold several hosts, and a comment after them.
+        while !rest.is_empty() && !rest.starts_with('%') {
+            let Some((host, after)) = split_host(rest) else {
+                let shown: String = rest.chars().take(80).collect();
+                return Err(SyntaxError { line, reason: format!("expected a host, found {shown:?}") });
+            };
+            if let Some(reason) = host_error(host) {
+                return Err(SyntaxError { line, reason });
             }
-            hosts.push(host);
+
+            if !hosts.iter().any(|known| known == host) {
+                hosts.push(host.to_owned());
+            }
+            if hosts.len() > HOSTS_MAX {
+                return Err(SyntaxError { line, reason: format!("more than {HOSTS_MAX} hosts") });
+            }
+            rest = after.trim_start();
         }
     }
     Ok(hosts)
 }
 
-impl Scanner<'_> {
-    /// Returns the next host with its line, or `None` at the end.
-    fn host(&mut self) -> Result<Option<(usize, String)>, SyntaxError> {
-        self.skip_blank();
-        let line = self.line;
-        let Some(first) = self.rest.peek().copied() else { return Ok(None) };
-        let host = match first {
-            '\'' => {
-                self.next();
-                self.quoted('\'', line)?
-            }
-            '"' => {
-                self.next();
-                let text = self.quoted('"', line)?;
-                return Err(SyntaxError {
-                    line,
-                    reason: Reason::new(format!("\"{text}\" is a string"))
-                        .with_help(format!("write '{text}'.")),
-                });
-            }
-            'a'..='z' => self.unquoted(),
-            _ => {
-                let word = self.word();
-                return Err(SyntaxError {
-                    line,
-                    reason: Reason::new(format!("{word:?} is not an atom")).with_help("write 'HOST'."),
-                });
-            }
-        };
-        self.final_dot(&host)?;
-        Ok(Some((line, host)))
-    }
-
-    fn next(&mut self) -> Option<char> {
-        let next = self.rest.next();
-        self.line += usize::from(next == Some('\n'));
-        next
-    }
-
-    fn next_if(&mut self, is_match: impl Fn(char) -> bool) -> Option<char> {
-        let is_next = self.rest.peek().is_some_and(|c| is_match(*c));
-        if is_next { self.next() } else { None }
-    }
-
-    /// Skips white space and comments.
-    fn skip_blank(&mut self) {
-        while let Some(c) = self.next_if(|c| c.is_whitespace() || c == '%') {
-            while c == '%' && self.next_if(|c| c != '\n').is_some() {}
+/// Splits off the atom at the start of the text, and drops its final dot.
+fn split_host(text: &str) -> Option<(&str, &str)> {
+    let (host, rest) = match text.strip_prefix('\'') {
+        Some(quoted) => quoted.split_once('\'')?,
+        None if text.starts_with(|c: char| c.is_ascii_lowercase()) => {
+            text.split_at_checked(text.find(|c: char| !c.is_alphanumeric() && c != '_')?)?
         }
-    }
+        None => return None,
+    };
 
-    fn unquoted(&mut self) -> String {
-        let mut atom = String::new();
-        while let Some(c) = self.next_if(|c| c.is_alphanumeric() || matches!(c, '_' | '@')) {
-            atom.push(c);
-        }
-        atom
-    }
-
-    /// Returns the text up to the next white space, for messages.
-    fn word(&mut self) -> String {
-        let mut word = String::new();
-        while let Some(c) = self.next_if(|c| !c.is_whitespace() && c != '%') {
-            word.push(c);
-        }
-        word.chars().take(80).collect()
-    }
-
-    /// Returns the text up to the closing quote.
-    fn quoted(&mut self, quote: char, line: usize) -> Result<String, SyntaxError> {
-        let mut text = String::new();
-        loop {
-            match self.next() {
-                Some('\\') => match self.next_if(|c| matches!(c, '\\' | '\'' | '"')) {
-                    Some(c) => text.push(c),
-                    None => return Err(SyntaxError { line, reason: "invalid escape sequence".into() }),
-                },
-                Some(c) if c == quote => return Ok(text),
-                None | Some('\n') => {
-                    return Err(SyntaxError {
-                        line,
-                        reason: format!("the closing {quote} is missing").into(),
-                    });
-                }
-                Some(c) => text.push(c),
-            }
-        }
-    }
-
-    /// Consumes the dot and the white space at the end of a term.
-    fn final_dot(&mut self, host: &str) -> Result<(), SyntaxError> {
-        self.skip_blank();
-        let line = self.line;
-        if self.next_if(|c| c == '.').is_some() {
-            if self.rest.peek().is_none_or(|c| c.is_whitespace() || *c == '%') {
-                return Ok(());
-            }
-            let whole = format!("{host}.{}", self.word().trim_end_matches('.'));
-            return Err(SyntaxError {
-                line,
-                reason: Reason::new("a host with a dot needs quotes").with_help(format!("write '{whole}'.")),
-            });
-        }
-        let reason = match self.word().as_str() {
-            "" => format!("the dot after {host} is missing").into(),
-            more => Reason::new(format!("expected a dot after {host}, found {more:?}"))
-                .with_help("if the host has special characters, write 'HOST'."),
-        };
-        Err(SyntaxError { line, reason })
-    }
+    // A dot only ends a term if white space or a comment follows, so `db1.example.` is not the host `db1`.
+    let rest = rest.trim_start().strip_prefix('.')?;
+    let has_ended = rest.chars().next().is_none_or(|c| c.is_whitespace() || c == '%');
+    // No host name needs an escape sequence, so reject them rather than misread them.
+    (has_ended && !host.contains('\\')).then_some((host, rest))
 }
 
 #[cfg(test)]

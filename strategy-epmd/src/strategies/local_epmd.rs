@@ -7,11 +7,7 @@ use cluster_sdk::{
     schemars::JsonSchema, serde::Deserialize,
 };
 
-use super::{
-    hidden_nodes::{HiddenNodes, query_name},
-    name_type,
-    node_lister::NodeLister,
-};
+use super::{hidden_nodes::query_name, name_type, node_lister::NodeLister};
 use crate::epmd::{EpmdClient, default_port};
 
 /// Time limit of one round.
@@ -21,7 +17,9 @@ pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Strategy `local_epmd`.
 #[derive(Debug)]
-pub struct LocalEpmd;
+pub struct LocalEpmd {
+    lister: NodeLister,
+}
 
 /// Options of the `local_epmd` strategy, which finds the nodes that are registered at the epmd of this
 /// machine. libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored.
@@ -42,19 +40,11 @@ pub struct LocalEpmdConfig {
     /// nodes of the machine must have been started with this host. Default: the host part of the name of the
     /// local node, as in libcluster. Required if the local node has no name in the config.
     pub host: Option<String>,
-    /// Not an option: results that are kept between rounds.
-    #[serde(skip)]
-    hidden_nodes: HiddenNodes,
 }
 
 impl Default for LocalEpmdConfig {
     fn default() -> Self {
-        Self {
-            polling_interval: ConfigDuration::from_secs(5),
-            epmd_port: None,
-            host: None,
-            hidden_nodes: HiddenNodes::default(),
-        }
+        Self { polling_interval: ConfigDuration::from_secs(5), epmd_port: None, host: None }
     }
 }
 
@@ -63,7 +53,7 @@ impl Discover for LocalEpmd {
     type Config = LocalEpmdConfig;
 
     fn new(_: &LocalEpmdConfig) -> Result<Self> {
-        Ok(Self)
+        Ok(Self { lister: NodeLister::default() })
     }
 
     fn interval(config: &LocalEpmdConfig) -> Duration {
@@ -89,8 +79,9 @@ impl Discover for LocalEpmd {
         let host = config.host.as_deref().or_else(|| local.name.as_ref().map(NodeName::host));
         let host = host.ok_or_else(|| anyhow::anyhow!("the local node has no name, and host is not set"))?;
         let epmd = EpmdClient::local(config.epmd_port.map_or_else(default_port, NonZeroU16::get));
-        let lister = NodeLister { query_name: query_name(ctx), hidden_nodes: config.hidden_nodes.clone() };
-        Ok(View::complete(lister.members(&epmd, host, ROUND_TIMEOUT).await?))
+
+        self.lister.query_name = query_name(ctx);
+        Ok(View::complete(self.lister.members(&epmd, host, ROUND_TIMEOUT).await?))
     }
 }
 

@@ -13,7 +13,7 @@ mod hosts_file;
 mod ignored_timeout;
 mod local_epmd;
 mod name_type;
-pub(crate) mod node_lister;
+mod node_lister;
 mod shell_names;
 
 pub use epmd::{Epmd, EpmdConfig};

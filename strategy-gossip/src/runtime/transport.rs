@@ -27,7 +27,6 @@ pub(super) struct Transport {
     groups: Vec<SocketAddrV4>,
     /// Whether a network without multicast is a problem. With seeds, it is normal.
     needs_multicast: bool,
-    random: fastrand::Rng,
 }
 
 impl Transport {
@@ -40,7 +39,6 @@ impl Transport {
             failures: 0,
             groups: config.multicast_addr.iter().map(group).collect(),
             needs_multicast: config.needs_multicast(),
-            random: fastrand::Rng::new(),
         }
     }
 
@@ -118,7 +116,7 @@ impl Transport {
         }
         if self.retry_at.is_none() {
             self.failures = self.failures.saturating_add(1);
-            self.retry_at = Some(now + RETRY.wait(self.failures, self.random.f64()));
+            self.retry_at = Some(now + RETRY.wait(self.failures, fastrand::f64()));
         }
     }
 }

@@ -17,10 +17,7 @@ fn has_the_defaults_of_libcluster() {
     assert_eq!(config.mode, Mode::Ip);
     assert_eq!(config.kubernetes_ip_lookup_mode, LookupMode::Endpoints);
     assert_eq!(config.kubernetes_service_account_path.to_str(), Some(SERVICE_ACCOUNT));
-    assert_eq!(
-        (config.include(), config.terminating, config.prefer),
-        (Include::Ready, Terminating::Leaving, None)
-    );
+    assert_eq!((config.include(), config.prefer), (Include::Ready, None));
     assert_eq!(config.domain(None), "cluster.local");
     assert!(!config.poll && !config.kubernetes_use_cached_resources && !config.insecure_skip_tls_verify);
     let pods = json!({
@@ -108,7 +105,7 @@ fn reports_all_errors_together() {
     expect_test::expect![[r#"
         include: expected a string or a table, found a list
         kubernetes_namespace: "No" is not a valid namespace; write lower case letters, digits and '-', or only "*" for all
-        kubernetes_selectr: unknown key; did you mean `kubernetes_selector`? possible: `ca_file`, `cluster_domain`, `context`, `field_selector`, `include`, `insecure_skip_tls_verify`, `kubeconfig`, `kubernetes_cluster_name`, `kubernetes_ip_lookup_mode`, `kubernetes_master`, `kubernetes_namespace`, `kubernetes_node_basename`, `kubernetes_selector`, `kubernetes_service_account_path`, `kubernetes_service_name`, `kubernetes_trusted_peer_cert_file`, `kubernetes_use_cached_resources`, `mode`, `pod_ip`, `pod_name`, `poll`, `polling_interval`, `prefer`, `proxy_url`, `terminating`
+        kubernetes_selectr: unknown key; did you mean `kubernetes_selector`? possible: `ca_file`, `cluster_domain`, `context`, `field_selector`, `include`, `insecure_skip_tls_verify`, `kubeconfig`, `kubernetes_cluster_name`, `kubernetes_ip_lookup_mode`, `kubernetes_master`, `kubernetes_namespace`, `kubernetes_node_basename`, `kubernetes_selector`, `kubernetes_service_account_path`, `kubernetes_service_name`, `kubernetes_trusted_peer_cert_file`, `kubernetes_use_cached_resources`, `mode`, `pod_ip`, `pod_name`, `poll`, `polling_interval`, `prefer`, `proxy_url`
         mode: `ips` is not possible here; did you mean `ip`? possible: `ip`, `dns`, `hostname`
     "#]].assert_eq(&[
         json!({ "include": ["ready"] }),

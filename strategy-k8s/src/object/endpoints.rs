@@ -21,16 +21,13 @@ use crate::{
 pub(crate) struct Endpoints {
     #[serde(default)]
     pub(super) metadata: Meta,
-    #[serde(default)]
     subsets: Option<Vec<Subset>>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Subset {
-    #[serde(default)]
     addresses: Option<Vec<Address>>,
-    #[serde(default)]
     not_ready_addresses: Option<Vec<Address>>,
 }
 
@@ -47,8 +44,6 @@ resource!(Endpoints, "Endpoints", "", "endpoints");
 
 impl Object for Endpoints {
     const KIND: ObjectKind = ObjectKind::Endpoints;
-    const PLURAL: &'static str = "endpoints";
-    const GROUP: &'static str = "";
     /// Each object has up to 1,000 addresses.
     const PAGE: u32 = 10;
 

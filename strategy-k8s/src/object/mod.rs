@@ -18,7 +18,7 @@ pub(crate) use self::{
     pod::Pod,
     slice::{EndpointSlice, SERVICE_NAME},
 };
-use crate::{config::IpFamily, endpoint::Endpoint};
+use crate::{config::IpFamily, endpoint::Endpoint, rbac::RbacResource};
 
 /// Kind of object that contains endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +26,17 @@ pub(crate) enum ObjectKind {
     EndpointSlices,
     Endpoints,
     Pods,
+}
+
+impl ObjectKind {
+    /// Returns how a Role refers to this kind.
+    pub(crate) fn resource(self) -> RbacResource {
+        match self {
+            Self::EndpointSlices => RbacResource { group: "discovery.k8s.io", plural: "endpointslices" },
+            Self::Endpoints => RbacResource { group: "", plural: "endpoints" },
+            Self::Pods => RbacResource { group: "", plural: "pods" },
+        }
+    }
 }
 
 /// Object that contains endpoints.
@@ -39,10 +50,6 @@ pub(crate) trait Object:
 {
     /// Kind of the object.
     const KIND: ObjectKind;
-    /// Name of the kind in API paths and Roles.
-    const PLURAL: &'static str;
-    /// API group for Roles.
-    const GROUP: &'static str;
     /// Number of objects per page of a list. A page is in memory as JSON and as objects at the same time.
     const PAGE: u32;
 

@@ -60,8 +60,6 @@ resource!(Pod, "Pod", "", "pods");
 
 impl Object for Pod {
     const KIND: ObjectKind = ObjectKind::Pods;
-    const PLURAL: &'static str = "pods";
-    const GROUP: &'static str = "";
     /// Page size of other clients.
     const PAGE: u32 = 500;
 

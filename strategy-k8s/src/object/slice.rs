@@ -21,7 +21,6 @@ pub(crate) struct EndpointSlice {
     pub(super) metadata: Meta,
     #[serde(default)]
     address_type: String,
-    #[serde(default)]
     endpoints: Option<Vec<SliceEndpoint>>,
 }
 
@@ -30,7 +29,6 @@ pub(crate) struct EndpointSlice {
 struct SliceEndpoint {
     #[serde(default)]
     addresses: Vec<String>,
-    #[serde(default)]
     conditions: Option<Conditions>,
     hostname: Option<String>,
     target_ref: Option<TargetRef>,
@@ -60,8 +58,6 @@ resource!(EndpointSlice, "EndpointSlice", "discovery.k8s.io", "endpointslices");
 
 impl Object for EndpointSlice {
     const KIND: ObjectKind = ObjectKind::EndpointSlices;
-    const PLURAL: &'static str = "endpointslices";
-    const GROUP: &'static str = "discovery.k8s.io";
     /// Each object has up to 100 endpoints by default.
     const PAGE: u32 = 20;
 

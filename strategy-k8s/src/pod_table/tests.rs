@@ -51,7 +51,7 @@ fn merges_recorded_slices_into_one_node_per_pod() {
         json!({}),
         json!({ "include": "serving" }),
         json!({ "include": "all", "prefer": "ipv6" }),
-        json!({ "mode": "hostname", "kubernetes_service_name": "myapp-headless", "terminating": "drop" }),
+        json!({ "mode": "hostname", "kubernetes_service_name": "myapp-headless" }),
     ] {
         let mut table = table(options.clone());
         table.handle_list(&Scope::All, slices.clone());
@@ -97,6 +97,7 @@ fn merges_recorded_slices_into_one_node_per_pod() {
                 myapp@myapp-0.myapp-headless.demo.svc.cluster.local ["10.244.1.10"] namespace=demo node=node-a pod=myapp-0 zone=zone-1
                 myapp@myapp-1.myapp-headless.demo.svc.cluster.local ["10.244.2.11"] namespace=demo node=node-b pod=myapp-1 zone=zone-2
                 myapp@myapp-2.myapp-headless.demo.svc.cluster.local ["10.244.1.12"] namespace=demo node=node-a pod=myapp-2 zone=zone-1
+                myapp@myapp-3.myapp-headless.demo.svc.cluster.local ["10.244.1.13"] leaving namespace=demo node=node-a pod=myapp-3 zone=zone-1
             "#]],
         };
         expected.assert_eq(&lines(&table));
@@ -199,9 +200,9 @@ fn distinguishes_pods_that_left_from_missing_pods() {
     let nothing = json!({ "addresses": [] });
     let (ready, unready) = (with(true, true, false), with(false, false, false));
     let (terminating, ending) = (with(false, true, true), with(false, false, true));
-    let (all, drop) = (json!({ "include": "all" }), json!({ "terminating": "drop" }));
+    let all = json!({ "include": "all" });
     let none = json!({});
-    for options in [&none, &all, &drop] {
+    for options in [&none, &all] {
         check(options, &ready, &nothing, "?1");
     }
     check(&none, &terminating, &nothing, "-1");
@@ -211,7 +212,6 @@ fn distinguishes_pods_that_left_from_missing_pods() {
     // The pod stays a member, and only gets the mark that it doesn't serve.
     check(&all, &ready, &unready, "=1");
     check(&all, &ending, &nothing, "-1");
-    check(&drop, &ready, &terminating, "-1");
     // The Service publishes pods that are not ready, so `ready` is true until the end.
     check(&none, &with(true, false, false), &with(true, false, true), "=1 leaving");
     check(&none, &with(true, true, true), &nothing, "-1");

@@ -53,15 +53,17 @@ pub(super) enum NodeEvent {
 /// Starts the process. A first [`NodeEvent::Nodes`] follows.
 pub(super) async fn start(rpc: &Rpc, within: Duration) -> Result<(), RpcError> {
     let unexpected =
-        |value: &Term| RpcError::Failed { function: "erl_eval".to_owned(), reason: value.to_string() };
+        |value: &Term| RpcError::Failed { function: "erl_eval".to_owned(), reason: value.summary() };
     let scanned = rpc.call("erl_scan", "string", vec![Term::text(SOURCE)], within).await?;
     let Some([_, tokens, _]) = scanned.as_tuple() else {
         return Err(unexpected(&scanned));
     };
     let parsed = rpc.call("erl_parse", "parse_exprs", vec![tokens.clone()], within).await?;
-    let Some([_, expressions]) = parsed.as_tuple().filter(|parsed| parsed.first().is_some_and(is_ok)) else {
-        return Err(unexpected(&parsed));
+    let expressions = match parsed.as_tuple() {
+        Some([status, expressions]) if status.is_atom("ok") => expressions,
+        _ => return Err(unexpected(&parsed)),
     };
+
     let bindings = Term::List(vec![
         Term::Tuple(vec![Term::atom("N"), Term::atom(&rpc.pid().node)]),
         Term::Tuple(vec![Term::atom("P"), Term::Pid(rpc.pid().clone())]),
@@ -74,10 +76,6 @@ pub(super) async fn start(rpc: &Rpc, within: Duration) -> Result<(), RpcError> {
 /// Requests a list of all connected nodes.
 pub(super) fn request_list(rpc: &Rpc, watcher: &Pid) -> Result<(), RpcError> {
     rpc.send(watcher, &Term::atom("tell")).map_err(RpcError::from)
-}
-
-fn is_ok(term: &Term) -> bool {
-    term.is_atom("ok")
 }
 
 impl NodeEvent {
@@ -94,7 +92,7 @@ impl NodeEvent {
                 Some(Self::Up { node: node.as_atom()?.to_owned(), is_hidden: kind.is_atom("hidden") })
             }
             ("nodedown", [node, reason]) => {
-                Some(Self::Down { node: node.as_atom()?.to_owned(), reason: reason.to_string() })
+                Some(Self::Down { node: node.as_atom()?.to_owned(), reason: reason.summary() })
             }
             _ => None,
         }

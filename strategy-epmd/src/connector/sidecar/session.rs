@@ -3,7 +3,6 @@
 use std::{
     cell::{Cell, RefCell},
     convert::Infallible,
-    fmt,
     pin::pin,
     rc::Rc,
     time::Duration,
@@ -76,6 +75,7 @@ pub(super) struct SessionInfo {
 }
 
 /// Session with the local BEAM node.
+#[derive(Debug)]
 pub(super) struct BeamSession {
     info: SessionInfo,
     rpc: Rc<Rpc>,
@@ -120,9 +120,9 @@ impl BeamSession {
         self.info.warning.clone()
     }
 
-    pub(super) fn identity(&self, outlives_host: bool) -> LocalIdentity {
-        let identity = LocalIdentity::new(self.info.name.clone(), self.info.creation.into());
-        if outlives_host { identity.outliving_host() } else { identity }
+    /// Describes the BEAM node to the daemon. It keeps running, and stays connected, when the daemon stops.
+    pub(super) fn identity(&self) -> LocalIdentity {
+        LocalIdentity::new(self.info.name.clone(), self.info.creation.into()).outliving_host()
     }
 
     /// Starts to report the connections, beginning with the existing ones.
@@ -378,24 +378,6 @@ impl BeamSession {
         } else {
             Outcome::Done
         }
-    }
-
-    /// Makes the BEAM node leave the cluster.
-    pub(super) async fn leave(&self) {
-        match self.rpc.call("global", "disconnect", vec![], RESPONSE_TIMEOUT).await {
-            Ok(_left) => tracing::info!(node = %self.name(), "the BEAM node has left the cluster"),
-            Err(error) => tracing::warn!(
-                node = %self.name(),
-                err = %error,
-                "the BEAM node cannot leave the cluster; global:disconnect/0 requires OTP 25.1"
-            ),
-        }
-    }
-}
-
-impl fmt::Debug for BeamSession {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session").field("name", self.name()).finish_non_exhaustive()
     }
 }
 

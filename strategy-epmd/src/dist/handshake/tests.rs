@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use super::*;
 
 const COOKIE: &[u8] = b"secret";
-const OURS: Name<'static> = Name::Static { name: "ours@h", creation: 7 };
+const OURS: &str = "ours@h";
 const THEIRS: &str = "theirs@h";
 
 const LENGTH: Length = Length::Two;
@@ -24,15 +24,24 @@ async fn put(stream: &mut DuplexStream, message: &[u8]) {
 }
 
 fn challenge(name: &str) -> Vec<u8> {
-    let name = name.to_owned();
-    Message::Challenge { flags: Flags::OURS, challenge: 1, creation: 2, name }.encode()
+    challenge_with(Flags::OURS, name)
+}
+
+/// Encodes the challenge 1 of a node with the creation 2.
+fn challenge_with(flags: Flags, name: &str) -> Vec<u8> {
+    let length = u8::try_from(name.len()).unwrap();
+    [&b"N"[..], &flags.0.to_be_bytes(), &[0, 0, 0, 1, 0, 0, 0, 2, 0, length], name.as_bytes()].concat()
+}
+
+fn ack(proof: [u8; 16]) -> Vec<u8> {
+    [&b"a"[..], &proof].concat()
 }
 
 /// Performs a handshake in which the other node sends these bytes and closes the connection.
-async fn dialed(script: &[u8]) -> Result<Peer, HandshakeError> {
+async fn dialed(script: &[u8]) -> Result<u32, HandshakeError> {
     let (mut ours, mut theirs) = duplex(64 * 1024);
     theirs.write_all(script).await.unwrap();
-    let ours = async move { initiate(&mut ours, LENGTH, hello(COOKIE), Some(THEIRS)).await };
+    let ours = async move { initiate(&mut ours, LENGTH, hello(COOKIE), THEIRS).await };
     let theirs = async move {
         theirs.shutdown().await.unwrap();
         let mut sent = Vec::new();
@@ -55,15 +64,13 @@ async fn completes_the_handshake_with_a_node_that_proves_the_cookie() {
         receive(&mut theirs).await.unwrap();
         put(&mut theirs, b"sok").await;
         put(&mut theirs, &challenge(THEIRS)).await;
-        let reply = Message::decode(&receive(&mut theirs).await.unwrap()).unwrap();
-        let Message::Reply { challenge, digest } = reply else { panic!("{reply:?}") };
-        assert_eq!(digest, proof(COOKIE, 1));
-        put(&mut theirs, &Message::Ack { digest: proof(COOKIE, challenge) }.encode()).await;
+        let reply = receive(&mut theirs).await.unwrap();
+        let challenge = u32::from_be_bytes(reply[1..5].try_into().unwrap());
+        assert_eq!((reply[0], &reply[5..]), (b'r', &proof(COOKIE, 1)[..]));
+        put(&mut theirs, &ack(proof(COOKIE, challenge))).await;
     };
-    let (dialed, ()) = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), Some(THEIRS)), peer);
-    let dialed = dialed.unwrap();
-    assert_eq!((dialed.name.as_str(), dialed.creation), (THEIRS, 2));
-    assert_eq!((dialed.own_name.as_str(), dialed.own_creation), ("ours@h", 7));
+    let (dialed, ()) = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), THEIRS), peer);
+    assert_eq!(dialed.unwrap(), 2);
 }
 
 #[tokio::test]
@@ -74,24 +81,24 @@ async fn refuses_a_node_that_does_not_prove_the_cookie() {
         put(&mut theirs, b"sok").await;
         put(&mut theirs, &challenge(THEIRS)).await;
         receive(&mut theirs).await.unwrap();
-        put(&mut theirs, &Message::Ack { digest: proof(b"other", 5) }.encode()).await;
+        put(&mut theirs, &ack(proof(b"other", 5))).await;
     };
-    let (dialed, ()) = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), Some(THEIRS)), peer);
+    let (dialed, ()) = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), THEIRS), peer);
     assert!(matches!(dialed, Err(HandshakeError::PeerCookieMismatch)), "{dialed:?}");
 }
 
 #[tokio::test]
 async fn each_refusal_has_its_own_error() {
     type IsExpected = fn(&HandshakeError) -> bool;
-    let cases: [(&[u8], IsExpected); 9] = [
+    let cases: [(&[u8], IsExpected); 7] = [
         (b"snok", |error| matches!(error, HandshakeError::Nok)),
         (b"snot_allowed", |error| matches!(error, HandshakeError::NotAllowed)),
         (b"sperhaps", |error| {
             matches!(error, HandshakeError::Message(HandshakeMessageError::UnknownStatus(_)))
         }),
-        (b"strue", |error| matches!(error, HandshakeError::Unexpected)),
-        (b"a0123456789abcdef", |error| matches!(error, HandshakeError::Unexpected)),
-        (b"snamed:", |error| matches!(error, HandshakeError::Message(HandshakeMessageError::Truncated))),
+        (b"a0123456789abcdef", |error| {
+            matches!(error, HandshakeError::Message(HandshakeMessageError::Unknown(b'a')))
+        }),
         (b"", |error| matches!(error, HandshakeError::Message(HandshakeMessageError::Truncated))),
         (b"?", |error| matches!(error, HandshakeError::Message(HandshakeMessageError::Unknown(b'?')))),
         (b"n\0\x05\0\0\0\0x", |error| {
@@ -115,7 +122,7 @@ async fn each_refusal_has_its_own_error() {
 /// The error mentions the cookie only if the cookies were being compared.
 #[tokio::test]
 async fn a_connection_that_ends_early_is_an_error() {
-    let whole = framed(&[b"sok", &challenge(THEIRS), &Message::Ack { digest: [0; 16] }.encode()]);
+    let whole = framed(&[b"sok", &challenge(THEIRS), &ack([0; 16])]);
     let before_the_ack = framed(&[b"sok", &challenge(THEIRS)]).len();
     for end in 0..whole.len() {
         let error = dialed(&whole[..end]).await.unwrap_err();
@@ -134,12 +141,12 @@ async fn handles_an_older_connection_of_the_same_name() {
         put(&mut theirs, b"salive").await;
         assert_eq!(receive(&mut theirs).await.unwrap(), b"strue");
     };
-    let _ended = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), Some(THEIRS)), peer);
+    let _ended = tokio::join!(initiate(&mut ours, LENGTH, hello(COOKIE), THEIRS), peer);
 }
 
 #[tokio::test]
 async fn refuses_a_node_without_the_required_capabilities() {
-    let old = Message::Challenge { flags: Flags(0), challenge: 1, creation: 2, name: THEIRS.to_owned() };
-    let refused = dialed(&framed(&[b"sok", &old.encode()])).await.unwrap_err();
+    let old = challenge_with(Flags(0), THEIRS);
+    let refused = dialed(&framed(&[b"sok", &old])).await.unwrap_err();
     assert!(matches!(refused, HandshakeError::Flags(_)), "{refused:?}");
 }

@@ -51,7 +51,7 @@ impl From<Truncated> for TermError {
     }
 }
 
-impl<'a> Decoder<'a> {
+impl Decoder<'_> {
     fn term(&mut self, depth: usize) -> Result<Term, TermError> {
         if depth > DEPTH_MAX {
             return Err(TermError::TooDeep);
@@ -64,8 +64,7 @@ impl<'a> Decoder<'a> {
         let tag = self.bytes.u8()?;
         match tag {
             tag::SMALL_INTEGER => Ok(Term::Integer(self.bytes.u8()?.into())),
-            tag::INTEGER => Ok(Term::Integer(i32::from_be_bytes(self.bytes.array()?).into())),
-            tag::SMALL_BIG => self.small_big(before),
+            tag::INTEGER => Ok(Term::Integer(i32::from_be_bytes(self.bytes.array()?))),
             tag::SMALL_TUPLE => {
                 let arity = self.bytes.u8()?.into();
                 Ok(Term::Tuple(self.sequence(arity, depth)?))
@@ -86,10 +85,6 @@ impl<'a> Decoder<'a> {
                     Term::List(tail) if tail.is_empty() => Ok(Term::List(elements)),
                     tail => Ok(Term::Improper(elements, Box::new(tail))),
                 }
-            }
-            tag::BINARY => {
-                let length = self.bytes.length()?;
-                Ok(Term::Binary(self.bytes.take(length)?.to_vec()))
             }
             tag::NEW_PID => Ok(Term::Pid(self.pid()?)),
             tag::NEWER_REFERENCE => Ok(Term::Reference(self.reference()?)),
@@ -148,26 +143,20 @@ impl<'a> Decoder<'a> {
         Ok(Reference { node, creation, words })
     }
 
-    /// A number of up to eight bytes is decoded. A larger one keeps its encoding.
-    fn small_big(&mut self, before: ByteReader<'a>) -> Result<Term, TermError> {
-        let length = usize::from(self.bytes.u8()?);
-        let is_negative = self.bytes.u8()? != 0;
-        let digits = self.bytes.take(length)?;
-        let value = digits.iter().rev().try_fold(0_i128, |value, digit| {
-            value.checked_mul(256).and_then(|value| value.checked_add(i128::from(*digit)))
-        });
-        let value = value.map(|value| if is_negative { -value } else { value });
-        if let Some(value) = value.and_then(|value| i64::try_from(value).ok()) {
-            return Ok(Term::Integer(value));
-        }
-        Ok(Term::Other(before.rest().get(..length.saturating_add(3)).unwrap_or_default().to_vec()))
-    }
-
-    /// Skips a term whose encoding is kept.
+    /// Skips a term that we don't look into. The tags from before `BIG_CREATION` and `NEW_FLOATS` are missing,
+    /// because a node never sends them to one with those flags.
     fn skip(&mut self, tag: u8, depth: usize) -> Result<(), TermError> {
         match tag {
-            70 => self.skip_bytes(8),  // NEW_FLOAT
-            99 => self.skip_bytes(31), // FLOAT
+            70 => self.skip_bytes(8), // NEW_FLOAT
+            tag::BINARY => {
+                let length = self.bytes.length()?;
+                self.skip_bytes(length)
+            }
+            tag::SMALL_BIG => {
+                // The digits follow a byte with the sign.
+                let digits = usize::from(self.bytes.u8()?);
+                self.skip_bytes(digits + 1)
+            }
             77 | 111 => {
                 // BIT_BINARY and LARGE_BIG: the data follows a byte with the bits or the sign.
                 let length = self.bytes.length()?;
@@ -186,16 +175,9 @@ impl<'a> Decoder<'a> {
                 let count = count.ok_or(TermError::Truncated)?;
                 (0..count).try_for_each(|_| self.term(depth + 1).map(drop))
             }
-            // REFERENCE and PORT, PID, NEW_PORT, V4_PORT: an atom, followed by numbers.
-            101 | 102 => self.skip_identifier(5),
-            103 => self.skip_identifier(9),
+            // NEW_PORT and V4_PORT: an atom, followed by numbers.
             89 => self.skip_identifier(8),
             120 => self.skip_identifier(12),
-            // NEW_REFERENCE: a count, an atom, a byte with the creation, and the words.
-            114 => {
-                let words = usize::from(self.bytes.u16()?);
-                self.skip_identifier(words.saturating_mul(4).saturating_add(1))
-            }
             other => Err(TermError::Tag(other)),
         }
     }

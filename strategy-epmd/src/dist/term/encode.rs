@@ -25,23 +25,11 @@ impl Term {
             }
             Self::List(elements) => list(buffer, elements, None),
             Self::Improper(elements, tail) => list(buffer, elements, Some(tail)),
-            Self::Text(bytes) => match u16::try_from(bytes.len()) {
-                Ok(0) => buffer.push(tag::NIL),
-                Ok(length) => {
-                    buffer.push(tag::STRING);
-                    buffer.extend_from_slice(&length.to_be_bytes());
-                    buffer.extend_from_slice(bytes);
-                }
-                Err(_) => {
-                    head(buffer, tag::LIST, bytes.len());
-                    for byte in bytes {
-                        buffer.extend_from_slice(&[tag::SMALL_INTEGER, *byte]);
-                    }
-                    buffer.push(tag::NIL);
-                }
-            },
-            Self::Binary(bytes) => {
-                head(buffer, tag::BINARY, bytes.len());
+            Self::Text(bytes) => {
+                // A text was either decoded from this tag or is one of our constants, so its length fits.
+                let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
+                buffer.push(tag::STRING);
+                buffer.extend_from_slice(&length.to_be_bytes());
                 buffer.extend_from_slice(bytes);
             }
             Self::Pid(pid) => pid.encode(buffer),
@@ -86,15 +74,12 @@ fn atom(buffer: &mut Vec<u8>, text: &str) {
     buffer.extend_from_slice(text.as_bytes());
 }
 
-fn integer(buffer: &mut Vec<u8>, value: i64) {
+fn integer(buffer: &mut Vec<u8>, value: i32) {
     if let Ok(small) = u8::try_from(value) {
         buffer.extend_from_slice(&[tag::SMALL_INTEGER, small]);
-    } else if let Ok(word) = i32::try_from(value) {
-        buffer.push(tag::INTEGER);
-        buffer.extend_from_slice(&word.to_be_bytes());
     } else {
-        buffer.extend_from_slice(&[tag::SMALL_BIG, 8, u8::from(value < 0)]);
-        buffer.extend_from_slice(&value.unsigned_abs().to_le_bytes());
+        buffer.push(tag::INTEGER);
+        buffer.extend_from_slice(&value.to_be_bytes());
     }
 }
 

@@ -18,9 +18,8 @@ fn decoded(bytes: &[u8]) -> Term {
 fn terms() -> impl Strategy<Value = Term> {
     let leaf = prop_oneof![
         "\\PC{0,80}".prop_map(Term::Atom),
-        any::<i64>().prop_map(Term::Integer),
+        any::<i32>().prop_map(Term::Integer),
         prop::collection::vec(any::<u8>(), 1..300).prop_map(Term::Text),
-        prop::collection::vec(any::<u8>(), 0..300).prop_map(Term::Binary),
         ("[a-z]{1,9}@h", any::<u32>(), any::<u32>(), any::<u32>())
             .prop_map(|(node, id, serial, creation)| Term::Pid(Pid { node, id, serial, creation })),
         ("[a-z]{1,9}@h", any::<u32>(), prop::collection::vec(any::<u32>(), 1..=5))
@@ -55,7 +54,7 @@ proptest! {
             bytes.insert(0, VERSION);
         }
         if let Ok((term, _)) = decode(&bytes) {
-            prop_assert!(term.to_string().chars().count() <= TEXT_CHARS_MAX + 1);
+            prop_assert!(term.summary().chars().count() <= TEXT_CHARS_MAX + 1);
         }
     }
 }
@@ -73,10 +72,11 @@ fn decodes_atoms_with_all_four_tags() {
     assert_eq!(decode(&[131, 119, 1, 0xf6]), Err(TermError::Malformed));
 }
 
-/// Covers maps, funs, exports, big numbers and ports.
+/// Covers binaries, maps, funs, exports, big numbers and ports.
 #[test]
 fn keeps_the_encoding_of_unsupported_types() {
-    let cases: [&[u8]; 5] = [
+    let cases: [&[u8]; 6] = [
+        &[109, 0, 0, 0, 2, 1, 2],
         &[116, 0, 0, 0, 1, 97, 1, 97, 2],
         &[112, 0, 0, 0, 6, 1, 2],
         &[113, 119, 1, b'm', 119, 1, b'f', 97, 1],
@@ -105,7 +105,7 @@ fn refuses_terms_just_beyond_each_limit() {
 #[test]
 fn shortens_long_terms() {
     let reason = Term::Tuple(vec![Term::atom("badrpc"), Term::List(vec![Term::Integer(1), Term::text("x")])]);
-    assert_eq!(reason.to_string(), "{badrpc,[1,\"x\"]}");
+    assert_eq!(reason.summary(), "{badrpc,[1,\"x\"]}");
     let long = Term::List(vec![Term::atom("abcdefghij"); 100_000]);
-    assert_eq!(long.to_string().chars().count(), TEXT_CHARS_MAX + 1);
+    assert_eq!(long.summary().chars().count(), TEXT_CHARS_MAX + 1);
 }

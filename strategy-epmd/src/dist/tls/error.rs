@@ -14,7 +14,6 @@ use rustls::{
 /// Reason why a TLS connection failed. The next attempt reads the files again, so a fix takes effect without
 /// a restart.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub(crate) enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {option} {path:?}")]
@@ -156,7 +155,7 @@ pub(crate) enum TlsError {
     },
     /// The nodes have no TLS version or cipher in common.
     #[error(
-        "the nodes have no TLS version or cipher in common; compare versions with the ssl_dist_optfile of the node"
+        "the nodes have no TLS version or cipher in common; allow TLS 1.2 or 1.3 in the node's ssl_dist_optfile"
     )]
     Incompatible(#[source] Error),
     /// The response is not TLS.

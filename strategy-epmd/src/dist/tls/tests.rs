@@ -5,7 +5,11 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     date_time_ymd,
 };
-use rustls::{ServerConfig, server::WebPkiClientVerifier};
+use rustls::{
+    ServerConfig, SupportedProtocolVersion,
+    server::WebPkiClientVerifier,
+    version::{TLS12, TLS13},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
@@ -76,10 +80,14 @@ fn set(mut config: Value, key: &str, value: Value) -> Value {
 }
 
 /// Plays the other node. Unless it has `verify_none`, it requires a certificate.
-async fn accept(config: &TlsConfig, stream: TcpStream) -> Result<TlsStream<TcpStream>, TlsError> {
+async fn accept(
+    config: &TlsConfig,
+    version: &'static SupportedProtocolVersion,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, TlsError> {
     let provider = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
-    let builder = builder.with_protocol_versions(&config.protocol_versions()).unwrap();
+    let builder = builder.with_protocol_versions(&[version]).unwrap();
     let builder = if config.verify == Verify::Peer {
         let roots = Arc::new(config.authorities().unwrap().roots);
         builder.with_client_cert_verifier(
@@ -95,7 +103,8 @@ async fn accept(config: &TlsConfig, stream: TcpStream) -> Result<TlsStream<TcpSt
 
 /// Connects two nodes, and exchanges one byte in each direction: a client certificate is refused only in the
 /// first read.
-async fn connect_both(
+async fn connect_over(
+    version: &'static SupportedProtocolVersion,
     client: Value,
     server: Value,
     node_host: &str,
@@ -104,7 +113,7 @@ async fn connect_both(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let accepting = async {
-        let mut stream = accept(&server, listener.accept().await.unwrap().0).await?;
+        let mut stream = accept(&server, version, listener.accept().await.unwrap().0).await?;
         exchange(&mut stream).await.map_err(|err| server.handshake_error(err))
     };
     let connecting = async {
@@ -113,6 +122,14 @@ async fn connect_both(
     };
     let both = Box::pin(async { tokio::join!(connecting, accepting) });
     tokio::time::timeout(Duration::from_secs(30), both).await.unwrap()
+}
+
+async fn connect_both(
+    client: Value,
+    server: Value,
+    node_host: &str,
+) -> (Result<(), TlsError>, Result<(), TlsError>) {
+    connect_over(&TLS13, client, server, node_host).await
 }
 
 async fn exchange(stream: &mut TlsStream<TcpStream>) -> std::io::Result<()> {
@@ -128,18 +145,14 @@ fn check_error(result: Result<(), TlsError>, expected: &str) {
     assert!(error.contains(expected), "{error:?} does not contain {expected:?}");
 }
 
-fn both_versions() -> [Value; 2] {
-    [json!(["tlsv1.2"]), json!(["tlsv1.3"])]
-}
-
 /// Covers a DNS name, an IPv4 address, an IPv6 address, and a configured name.
 #[tokio::test]
 async fn both_nodes_verify_certificates() {
     let pki = Pki::new();
     let dns = pki.with(&pki.issue("dns.pem", &["node.example"]));
     let ip = pki.with(&pki.issue("ip.pem", &["10.0.0.7", "fd00::7"]));
-    for versions in both_versions() {
-        let client = set(dns.clone(), "versions", versions);
+    for version in [&TLS12, &TLS13] {
+        let client = dns.clone();
         for (client, server, host) in [
             (&client, &dns, "node.example"),
             (&client, &ip, "10.0.0.7"),
@@ -147,7 +160,7 @@ async fn both_nodes_verify_certificates() {
             (&set(client.clone(), "server_name_indication", json!("node.example")), &dns, "other"),
             (&set(client.clone(), "server_name_indication", json!(false)), &ip, "no name, no address"),
         ] {
-            let (connected, accepted) = connect_both(client.clone(), server.clone(), host).await;
+            let (connected, accepted) = connect_over(version, client.clone(), server.clone(), host).await;
             connected.unwrap();
             accepted.unwrap();
         }
@@ -183,13 +196,14 @@ async fn refuses_a_certificate_of_another_ca() {
     let (pki, other, same_name_ca) = (Pki::new(), Pki::named("other"), Pki::new());
     let node = pki.with(&pki.issue("node.pem", &["node"]));
     let other_certificate = set(node.clone(), "certfile", json!(other.issue("node.pem", &["node"])));
-    for versions in both_versions() {
-        let node = set(node.clone(), "versions", versions);
+    for version in [&TLS12, &TLS13] {
         let unknown = format!("is not signed by a CA in cacertfile {:?}", pki.path("ca.pem"));
-        let (connected, accepted) = connect_both(node.clone(), other_certificate.clone(), "node").await;
+        let (connected, accepted) =
+            connect_over(version, node.clone(), other_certificate.clone(), "node").await;
         check_error(connected, &unknown);
         check_error(accepted, "its cacertfile does not contain the CA");
-        let (connected, accepted) = connect_both(other_certificate.clone(), node.clone(), "node").await;
+        let (connected, accepted) =
+            connect_over(version, other_certificate.clone(), node.clone(), "node").await;
         check_error(connected, "its cacertfile does not contain the CA");
         check_error(accepted, &unknown);
     }
@@ -222,9 +236,8 @@ async fn reports_that_the_node_requires_a_certificate() {
     let pki = Pki::new();
     let server = pki.with(&pki.issue("node.pem", &["node"]));
     let client = json!({ "cacertfile": pki.path("ca.pem") });
-    for versions in both_versions() {
-        let client = set(client.clone(), "versions", versions);
-        let (connected, _) = connect_both(client, server.clone(), "node").await;
+    for version in [&TLS12, &TLS13] {
+        let (connected, _) = connect_over(version, client.clone(), server.clone(), "node").await;
         check_error(
             connected,
             "the node requires a certificate (fail_if_no_peer_cert), but certfile is not set",
@@ -238,28 +251,18 @@ async fn verify_none_accepts_any_certificate() {
     let (pki, other) = (Pki::new(), Pki::named("other"));
     let other_certificate = other.issue("node.pem", &["other"]);
     let server = json!({ "certfile": other_certificate, "verify": "verify_none" });
-    for versions in both_versions() {
-        let client = json!({ "verify": "verify_none", "versions": versions });
+    for version in [&TLS12, &TLS13] {
+        let client = json!({ "verify": "verify_none" });
         for host in ["node", "10.0.0.7", "no name"] {
-            let (connected, accepted) = connect_both(client.clone(), server.clone(), host).await;
+            let (connected, accepted) = connect_over(version, client.clone(), server.clone(), host).await;
             connected.unwrap();
             accepted.unwrap();
         }
         let nameless = json!({
-            "cacertfile": pki.path("ca.pem"), "server_name_indication": false, "versions": versions
+            "cacertfile": pki.path("ca.pem"), "server_name_indication": false
         });
-        check_error(connect_both(nameless, server.clone(), "node").await.0, "is not signed by a CA");
+        check_error(connect_over(version, nameless, server.clone(), "node").await.0, "is not signed by a CA");
     }
-}
-
-#[tokio::test]
-async fn reports_that_there_is_no_common_version() {
-    let pki = Pki::new();
-    let node = pki.with(&pki.issue("node.pem", &["node"]));
-    let [older, newer] = both_versions().map(|versions| set(node.clone(), "versions", versions));
-    let (connected, accepted) = connect_both(older, newer, "node").await;
-    check_error(connected, "no TLS version or cipher in common");
-    check_error(accepted, "no TLS version or cipher in common");
 }
 
 /// Covers a node without TLS, a closed connection, and a web server.
@@ -339,10 +342,10 @@ fn refuses_contradictory_options() {
     assert_eq!(paths(json!({ "verify": "verify_none", "keyfile": "k" })), ["certfile"]);
     assert_eq!(paths(json!({ "certfile": "c", "cacertfile": "a" })), [""; 0]);
     let wrong = json!({
-        "certfile": "c", "verify": "verify_none", "versions": [], "password": "p",
+        "certfile": "c", "verify": "verify_none",
         "server_name_indication": "no name",
     });
-    assert_eq!(paths(wrong), ["versions", "server_name_indication", "password"]);
+    assert_eq!(paths(wrong), ["server_name_indication"]);
     assert!(parse(json!({ "verify": "verify_none" })).validate().is_empty());
 
     for (wrong, part) in [

@@ -14,15 +14,15 @@ use crate::epmd::testing::{REGISTERED_PORT, RealEpmd, TIMEOUT};
 #[ignore = "needs erlang"]
 async fn finds_registered_nodes() {
     let epmd = RealEpmd::start();
-    assert_eq!(epmd.client().names(TIMEOUT).await.unwrap(), []);
+    assert_eq!(epmd.client().alive_names(TIMEOUT).await.unwrap(), [""; 0]);
     let visible = epmd.register("app", NodeKind::Visible).await.unwrap();
     let hidden = epmd.register("ünseen", NodeKind::Hidden).await.unwrap();
     for (alive, kind) in [("app", NodeKind::Visible), ("ünseen", NodeKind::Hidden)] {
         let found = epmd.client().lookup(alive, TIMEOUT).await.unwrap();
         let address = Ipv4Addr::LOCALHOST.into();
-        assert_eq!(found, NodeAddress { address, port: REGISTERED_PORT, kind, highest: 6, lowest: 5 });
+        assert_eq!(found, NodeAddress { address, port: REGISTERED_PORT, kind });
     }
-    let mut names = epmd.client().names(TIMEOUT).await.unwrap();
+    let (mut names, _) = epmd.client().names_and_address(TIMEOUT).await.unwrap();
     names.sort_by(|a, b| a.alive.cmp(&b.alive));
     assert_eq!(
         names.iter().map(|name| (&*name.alive, name.port)).collect::<Vec<_>>(),
@@ -48,10 +48,10 @@ async fn errors_name_the_node_and_the_address() {
     assert!(matches!(too_long, EpmdError::BadName { .. }), "{too_long}");
 
     let unused = EpmdClient::local(free_port());
-    let down = unused.names(TIMEOUT).await.unwrap_err();
+    let down = unused.alive_names(TIMEOUT).await.unwrap_err();
     assert_eq!(down.to_string(), format!("cannot connect to epmd on {}: connection refused", unused.at()));
     let v6 = EpmdClient { host: "::1".to_owned(), port: unused.port };
-    let down = v6.names(TIMEOUT).await.unwrap_err();
+    let down = v6.alive_names(TIMEOUT).await.unwrap_err();
     assert!(
         down.to_string().starts_with(&format!("cannot connect to epmd on [::1]:{}: ", v6.port)),
         "{down}"
@@ -110,7 +110,7 @@ async fn reports_invalid_responses() {
         assert_eq!(err.to_string(), reason.replace("{at}", &epmd.at()));
     }
     let epmd = fake_epmd(vec![b' '; NAMES_BYTES_MAX + 100], true).await;
-    let err = epmd.names(TIMEOUT).await.unwrap_err();
+    let err = epmd.alive_names(TIMEOUT).await.unwrap_err();
     assert!(err.to_string().ends_with("the response has more than 1048576 bytes"), "{err}");
     let epmd = fake_epmd(registered[..10].to_vec(), false).await;
     let err = epmd.lookup("app", Duration::from_millis(50)).await.unwrap_err();

@@ -29,7 +29,7 @@ fn outcome(answer: &[u8]) -> String {
 fn parses_recorded_responses() {
     let recordings = recordings();
     assert_eq!(recordings.len(), 30);
-    let fxa = "Ok(Some(Registered(Registered { port: 44881, kind: Visible, highest: 6, lowest: 5, alive: [102, 120, 97] })))";
+    let fxa = "Ok(Some(Registered(Registered { port: 44881, kind: Visible, alive: [102, 120, 97] })))";
     for (name, expected) in [
         ("beam-port-please2-fxb", fxa.replace("44881", "36579").replace("97", "98").as_str()),
         ("dump-empty", r#"Err(Line("old/unused name <iv>, port = 43315, fd = 5"))"#),
@@ -133,7 +133,7 @@ proptest! {
         answer.extend(alive.as_bytes());
         answer.extend([0, 0]);
         let Ok(Some(PortResponse::Registered(node))) = parse_port_response(&answer) else { panic!("{answer:?}") };
-        prop_assert_eq!((node.port, node.kind), (port, NodeKind::from(kind)));
-        prop_assert_eq!((node.highest, node.lowest, node.alive), (6, 5, alive.into_bytes()));
+        prop_assert_eq!((node.port, node.kind == NodeKind::Hidden), (port, kind == b'H'));
+        prop_assert_eq!(node.alive, alive.into_bytes());
     }
 }

@@ -123,14 +123,11 @@ fn errors_do_not_change_the_interval() {
 
 #[test]
 fn reports_invalid_options() {
-    let config = json!({ "file": "/f", "otp_root": "/r", "polling_interval": 1 });
+    let config = json!({ "file": "/f", "polling_interval": 1 });
     let config = config::parse::<ErlangHostsConfig>(config).unwrap();
     let errors = ErlangHosts::validate(&config, &LocalNode::default());
     assert_eq!(
         errors.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        [
-            "polling_interval: 1ms is too short; write at least 100ms",
-            "otp_root: has no effect together with file; remove one of them",
-        ]
+        ["polling_interval: 1ms is too short; write at least 100ms",]
     );
 }

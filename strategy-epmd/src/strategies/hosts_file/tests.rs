@@ -7,10 +7,7 @@ use super::*;
 
 #[track_caller]
 fn check(text: &str, expected: Result<&[&str], &str>) {
-    let found = parse(text).map_err(|SyntaxError { line, reason }| {
-        let help = reason.help().map(|help| format!("; {help}")).unwrap_or_default();
-        format!("{line}: {reason}{help}")
-    });
+    let found = parse(text).map_err(|SyntaxError { line, reason }| format!("{line}: {reason}"));
     assert_eq!(
         found,
         expected.map(|hosts| hosts.iter().map(ToString::to_string).collect()).map_err(str::to_owned)
@@ -25,31 +22,16 @@ fn parses_atoms_and_ignores_comments_and_duplicates() {
         "'db1.example'.\ndb2.% two\n  '10.0.0.7' .  'fd00::1'.\ndb2.",
         Ok(&["db1.example", "db2", "10.0.0.7", "fd00::1"]),
     );
-    check("'a\\'b'.", Ok(&["a'b"]));
 }
 
-/// The error contains the line and, if it is clear, the correct syntax.
 #[test]
-fn reports_syntax_errors() {
-    check("db1.\n\"db2\".\n", Err("2: \"db2\" is a string; write 'db2'."));
-    check("db1.example.\n", Err("1: a host with a dot needs quotes; write 'db1.example'."));
-    check(
-        "db1\ndb2.\n",
-        Err("2: expected a dot after db1, found \"db2.\"; if the host has special characters, write 'HOST'."),
-    );
-    check(
-        "my-host.\n",
-        Err(
-            "1: expected a dot after my, found \"-host.\"; if the host has special characters, write 'HOST'.",
-        ),
-    );
-    check("db1", Err("1: the dot after db1 is missing"));
-    check("\n'db1.\n", Err("2: the closing ' is missing"));
-    check("10.0.0.7.", Err("1: \"10.0.0.7.\" is not an atom; write 'HOST'."));
-    check("['db1'].", Err("1: \"['db1'].\" is not an atom; write 'HOST'."));
+fn reports_syntax_errors_with_their_line() {
+    for entry in ["\"db2\".", "db1.example.", "db1", "my-host.", "'db1.", "10.0.0.7.", "['db1'].", "'a\\n'."]
+    {
+        check(&format!("db0.\n{entry}\n"), Err(&format!("2: expected a host, found {entry:?}")));
+    }
     check("''.", Err("1: \"\" is not a valid host; write the part of the node names after the @"));
-    check("\n\na@b.", Err("3: \"a@b\" is not a valid host; write the part of the node names after the @"));
-    check("'a\\n'.", Err("1: invalid escape sequence"));
+    check("\n\n'a@b'.", Err("3: \"a@b\" is not a valid host; write the part of the node names after the @"));
     let many: String = (0..=HOSTS_MAX).map(|number| format!("h{number}.\n")).collect();
     check(&many, Err("1025: more than 1024 hosts"));
 }
@@ -57,7 +39,7 @@ fn reports_syntax_errors() {
 #[test]
 #[ignore = "needs erlang"]
 fn reads_the_file_like_otp() {
-    let text = "% comment\n'db1.example'. db2.\n\n'fd00::1'.%x\n'quo\\'ted'.\n";
+    let text = "% comment\n'db1.example'. db2.\n\n'fd00::1'.%x\n";
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join(NAME), text).unwrap();
     let print = "[io:format(\"~s~n\", [H]) || H <- net_adm:host_file()], io:format(\"~s\", [code:root_dir()]), halt().";
@@ -81,7 +63,7 @@ fn uses_the_first_directory_with_the_file() {
         root: Some(root.clone().into()),
         path: None,
     };
-    let read = || HostsFilePaths::of_otp(None, &environment).read().map_err(|err| err.to_string());
+    let read = || HostsFilePaths::of_otp(&environment).read().map_err(|err| err.to_string());
     let file = |directory: &Path| directory.join(NAME).display().to_string();
     let tried =
         format!("no .hosts.erlang found: tried {}, {}, {}", file(&directory), file(&home), file(&root));
@@ -91,7 +73,7 @@ fn uses_the_first_directory_with_the_file() {
         assert_eq!(read(), Ok(vec![host.to_owned()]));
     }
     fs::write(directory.join(NAME), "a\n\nb.").unwrap();
-    assert!(read().unwrap_err().starts_with(&format!("{}:3: expected a dot", file(&directory))));
+    assert!(read().unwrap_err().starts_with(&format!("{}:1: expected a host", file(&directory))));
     fs::write(directory.join(NAME), "").unwrap();
     assert_eq!(read(), Err(format!("{} contains no hosts", file(&directory))));
     fs::write(directory.join(NAME), b"\xff").unwrap();
@@ -100,11 +82,6 @@ fn uses_the_first_directory_with_the_file() {
     fs::create_dir(directory.join(NAME)).unwrap();
     assert_eq!(read(), Err(format!("cannot read {}: not a regular file", file(&directory))));
 
-    let nowhere = ErlangEnvironment { directory: Some(root.clone()), ..ErlangEnvironment::default() };
-    fs::remove_file(root.join(NAME)).unwrap();
-    let err = HostsFilePaths::of_otp(None, &nowhere).read().unwrap_err().reason();
-    assert!(err.help().unwrap().contains("set otp_root"), "{err:?}");
-    assert_eq!(HostsFilePaths::of_otp(Some(&home), &nowhere).read().unwrap(), ["b"]);
     assert_eq!(HostsFilePaths::only(&home.join(NAME)).read().unwrap(), ["b"]);
 }
 

@@ -1,8 +1,3 @@
-use std::{
-    cell::Cell,
-    sync::atomic::{AtomicUsize, Ordering},
-};
-
 use test_support::{Process, tied};
 use tokio::time::{sleep, timeout};
 
@@ -51,7 +46,7 @@ async fn lists_visible_beam_nodes() {
     let app = beam(&epmd, &["-name", "app@127.0.0.1"]);
     let _hidden = beam(&epmd, &["-hidden", "-name", "unseen@127.0.0.1"]);
     let _shell = beam(&epmd, &["-name", "rem-1a2b-app@127.0.0.1"]);
-    while epmd.client().names(TIMEOUT).await.unwrap().len() < 3 {
+    while epmd.client().alive_names(TIMEOUT).await.unwrap().len() < 3 {
         assert!(app.ended().is_none(), "the node ended");
         sleep(Duration::from_millis(10)).await;
     }
@@ -66,23 +61,4 @@ async fn lists_visible_beam_nodes() {
     timeout(TIMEOUT, becomes(&["app@127.0.0.1"])).await.expect("only the visible node is listed");
     drop(app);
     timeout(TIMEOUT, becomes(&[])).await.expect("the killed node disappears from the list");
-}
-
-#[tokio::test]
-async fn limits_the_number_of_concurrent_futures() {
-    static RUNNING: AtomicUsize = AtomicUsize::new(0);
-    let begun = Cell::new(0);
-    let futures = (0..20).map(|number| {
-        begun.set(begun.get() + 1);
-        async move {
-            let running = RUNNING.fetch_add(1, Ordering::SeqCst) + 1;
-            tokio::task::yield_now().await;
-            RUNNING.fetch_sub(1, Ordering::SeqCst);
-            (number, running)
-        }
-    });
-    let mut done = run_concurrently(3, futures).await;
-    done.sort_unstable();
-    assert!(done.iter().all(|(_, running)| *running <= 3), "{done:?}");
-    assert_eq!((begun.get(), done.len()), (20, 20));
 }

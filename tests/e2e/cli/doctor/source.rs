@@ -49,8 +49,8 @@ fn reports_an_http_server_that_does_not_run() {
 fn reports_a_missing_hosts_erlang_file() {
     let plugins = Plugins::with(&[EPMD]);
     let home = crate::harness::host::private_directory();
-    let options = format!("otp_root = {:?}", home.path().join("otp"));
-    let setup = Setup::new(&config("erlang_hosts", &options), plugins.path());
+    let setup = Setup::new(&config("erlang_hosts", ""), plugins.path());
+    let setup = setup.env("ROOTDIR", home.path().join("otp").to_str().unwrap());
     let setup = setup.env("HOME", home.path().to_str().unwrap());
     setup.diagnose().hide(&home.path().display(), "HOME").check(&expect![[r#"
         fail discovery [t] no .hosts.erlang found: tried DIR/.hosts.erlang, HOME/.hosts.erlang, HOME/otp/.hosts.erlang

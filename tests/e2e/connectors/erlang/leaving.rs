@@ -32,50 +32,19 @@ fn a_stopped_or_killed_daemon_disconnects_no_node() {
     }
 }
 
-/// With `on_stop = "leave"`, a daemon that stops disconnects its node. The other nodes stay connected.
-#[test]
-#[ignore = "needs erlang"]
-fn a_daemon_can_disconnect_its_node_when_it_stops() {
-    let site = Site::new();
-    let [a, b, c] = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
-    assert!(c.host.terminate().success(), "{}", c.host.log());
-    // The other daemons connect it again while their strategy reports it, so check the events instead of the
-    // state.
-    c.beam.wait_until("the loss of both connections", || c.beam.nodedowns().len() >= 2);
-    for (pair, other) in [(&a, B), (&b, A)] {
-        pair.host.wait("c down", |view| view.events_of("node_down", C).count() >= 1);
-        assert_eq!(pair.host.view().events_of("node_down", other).count(), 0, "{}", pair.host.view());
-        let downs = pair.beam.nodedowns();
-        assert!(downs.iter().all(|down| down.starts_with(C)), "{downs:?}");
-    }
-}
-
-/// `on_stop` has no effect on a killed daemon.
-#[test]
-#[ignore = "needs erlang"]
-fn a_killed_daemon_never_disconnects_its_node() {
-    let site = Site::new();
-    let [a, b, c] = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
-    c.host.kill();
-    wait_without_daemon(&c);
-    c.beam.wait_nodes([A, B]);
-    check_no_nodedown([&a.beam, &b.beam, &c.beam]);
-}
-
-/// When a reload restarts the connector, the node stays up with all connections. `on_stop` has no effect,
-/// because the daemon continues.
+/// When a reload restarts the connector, the node stays up with all connections.
 #[test]
 #[ignore = "needs erlang"]
 fn a_reload_of_the_connector_disconnects_no_node() {
     let site = Site::new();
-    let trio = site.trio(&[], &by_epmd(&ALL), "on_stop = \"leave\"");
+    let trio = site.trio(&[], &by_epmd(&ALL), "disconnect_live = \"auto\"");
     for option in ["disconnect_live = \"never\"", "disconnect_live = \"auto\"", "disconnect_live = \"never\""]
     {
         for pair in &trio {
             let text = fs::read_to_string(pair.host.config_file()).unwrap();
-            let (before, after) = text.split_once("on_stop = \"leave\"").unwrap();
+            let (before, after) = text.split_once("disconnect_live = ").unwrap();
             let (_, after) = after.split_once(" }").unwrap();
-            let text = format!("{before}on_stop = \"leave\", {option} }}{after}");
+            let text = format!("{before}{option} }}{after}");
             fs::write(pair.host.config_file(), text).unwrap();
             let (code, text, errors) = outcome(&pair.host.cli("reload"));
             assert_eq!((code, errors.as_str()), (Some(0), ""), "{text}");

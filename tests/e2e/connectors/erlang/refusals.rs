@@ -153,18 +153,6 @@ fn waits_for_the_local_node() {
     host.wait_for("the topology to run", || (host.topology("t")["health"] == "running").then_some(()));
 }
 
-/// With `node = "auto"` and several nodes, the reason lists them.
-#[test]
-#[ignore = "needs erlang"]
-fn auto_chooses_no_node_if_there_are_several() {
-    let site = Site::new();
-    let beams = [site.beam(A, &[]), site.beam(B, &[])];
-    beams.iter().for_each(Beam::await_ready);
-    let host = site.host(A, &by_epmd(&[A, B]), "node = \"auto\"");
-    wait_degraded(&host, &["a", "b", "node"]);
-    assert!(host.view().up().is_empty(), "{}", host.view());
-}
-
 /// `mix release` writes the cookie with mode 0644. The topology runs anyway. The log and `doctor` have a
 /// warning, which disappears when the mode is changed.
 #[test]

@@ -270,23 +270,6 @@ fn remote_shells_are_not_members() {
     a.beam.wait_until("three hidden connections", || a.beam.hidden().len() == 3);
 }
 
-/// `node = "auto"` chooses the only node that is registered at the local epmd, and ignores remote shells.
-#[test]
-#[ignore = "needs erlang"]
-fn auto_chooses_the_only_node() {
-    let site = Site::new();
-    let shell = site.beam("rem-9fa1-a@127.0.0.1", &["-hidden"]);
-    let a = site.beam(A, &[]);
-    shell.await_ready();
-    a.await_ready();
-    let host = site.host(A, &by_epmd(&[A, B]), "node = \"auto\"");
-    host.wait("the local node to be up", |view| view.state(A) == Some("up"));
-    let b = site.beam(B, &[]);
-    host.wait_up(&[A, B]);
-    a.wait_nodes([B]);
-    b.wait_nodes([A]);
-}
-
 #[test]
 #[ignore = "needs erlang"]
 fn connects_nodes_with_short_names() {
